@@ -52,6 +52,9 @@ seeds() {
   printf '%s\nAAAA' "$key" | seed nkey 1
   printf '{"user":"a","pass":"secret-a","auth_token":"secret-token","nkey":"%s","sig":"AAAA","proxy_sig":"AAAA"}' "$key" | seed login 1
   printf '\0{"iss":"ISSUER","sub":"USER","aud":"APP","name":"bob","nats":{"type":"user","version":2,"subs":-1,"pub":{"allow":["a"]},"times":[{"start":"08:00:00","end":"17:00:00"}]}}' | seed callout_answer 1
+  # CONNECT with a will and a login, SUBSCRIBE, PUBLISH, PUBREL
+  printf '\20\31\0\4MQTT\4\356\0<\0\1c\0\1w\0\1!\0\1u\0\1p\202\10\0\1\0\3+/#\2\65\11\0\4a/.b\0\2xb\2\0\2' |
+    seed mqtt_packets 1
   printf 'CN=joe+OU=a\\, b,O=Acme' | seed certificate 1
   base64 -d <<<"$certificate" | seed certificate 2
   printf 'PROXY TCP4 192.0.2.7 127.0.0.1 4660 4222\r\n\26\3\1' | seed proxy_header 1

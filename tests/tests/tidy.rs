@@ -101,6 +101,7 @@ fn arrows() -> BTreeMap<&'static str, &'static [&'static str]> {
         ("gust-wire", &["gust-subject"][..]),
         ("gust-interest", &["gust-subject"][..]),
         ("gust-cluster", &["gust-subject", "gust-wire", "gust-interest"][..]),
+        ("gust-mqtt", &["gust-subject"][..]),
         ("gust-storage", &["gust-subject"][..]),
         ("gust-account", &["gust-subject", "gust-config"][..]),
         ("gust-edge", &["gust-subject", "gust-config", "gust-wire", "gust-account"][..]),
@@ -143,6 +144,7 @@ fn crates_use_only_what_they_may() {
         "server/crates/trust",
         "server/crates/jetstream",
         "server/crates/node",
+        "server/crates/mqtt",
     ];
     let arrows = arrows();
     for dir in manifests {
@@ -174,6 +176,7 @@ fn pure_crates_are_linted_as_pure() {
         "server/crates/cluster",
         "server/crates/jetstream",
         "server/crates/node",
+        "server/crates/mqtt",
     ] {
         let text = std::fs::read_to_string(root().join(dir).join("clippy.toml")).unwrap();
         assert!(text.contains("std::time::SystemTime::now"), "{dir}/clippy.toml lost its bans");
