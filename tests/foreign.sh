@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Foreign clients and the reference server against this workspace's `gust`.
 #
-#   tests/foreign.sh [SUITE…]        suites: cli operator reload tls py node websocket backup crash differential
+#   tests/foreign.sh [SUITE…]        suites: cli operator reload tls py node websocket mqtt backup crash differential
 #
 # GUST_BINARY   the server to test (default: the debug build, whose assertions are on)
 # FOREIGN_ONLY  a pattern of checks, matched against SUITE/NAME
@@ -91,11 +91,22 @@ npm_packages() {
 }
 # A Chromium, from the distribution where there is none.
 browser() {
-    have chromium || have chromium-browser || have google-chrome || have chrome && return 0
+    have chromium || have chromium-browser || have google-chrome || have chrome ||
+        distribution chromium
+}
+# distribution PACKAGE
+distribution() {
     [ "$(id -u)" = 0 ] && have apt-get || return 1
     quiet apt-get update -qq &&
         quiet env DEBIAN_FRONTEND=noninteractive \
-            apt-get install -y -qq --no-install-recommends chromium
+            apt-get install -y -qq --no-install-recommends "$1"
+}
+suite_mqtt() {
+    references mqtt || return 1
+    venv paho paho-mqtt==2.1.0 || { missing mqtt "paho-mqtt does not install"; return 1; }
+    have mosquitto_sub || distribution mosquitto-clients ||
+        { missing mqtt "mosquitto's tools are not installed"; return 1; }
+    "$FOREIGN_CACHE/paho/bin/python" tests/foreign/mqtt/run.py
 }
 suite_node() { npm_packages node && python3 tests/foreign/node/run.py; }
 suite_websocket() {
@@ -105,7 +116,7 @@ suite_websocket() {
 }
 
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(cli operator reload tls py node websocket backup crash differential)
+[ ${#suites[@]} -gt 0 ] || suites=(cli operator reload tls py node websocket mqtt backup crash differential)
 have python3 || { missing all "python3 is not installed"; suites=(); }
 status=0
 server || { suites=(); status=1; }

@@ -47,10 +47,12 @@ impl Session {
         let _place = place.ok_or(CalloutRefusal::Full(MAX_IN_FLIGHT))?;
         let user = KeyPair::from_random(KeyKind::User, clock::secret());
         let user = user.map_err(|e| CalloutRefusal::Request(e.to_string()))?;
+        let mqtt_client = self.client.facts.lock().mqtt_client.clone();
         let applicant = Applicant {
             kind: self.client.kind(),
             ip: self.client.addr.ip(),
             cid: self.client.cid,
+            mqtt_client: &mqtt_client,
             nonce: self.nonce.as_deref(),
             connect: self.presented.as_deref(),
             tls: self.client.facts.lock().tls.clone(),

@@ -285,6 +285,11 @@ pub trait Receiver: std::fmt::Debug + Send + Sync {
         self.receive(shard, account, m, origin, sum)
     }
 
+    /// The MQTT client whose subscription this is.
+    fn mqtt_client(&self) -> Option<&Arc<Client>> {
+        None
+    }
+
     /// Whether the server itself answers.
     fn is_service(&self) -> bool {
         false

@@ -24,6 +24,7 @@ pub mod listener;
 pub mod load;
 pub mod log;
 pub mod monitor;
+pub mod mqtt;
 pub mod operators;
 pub mod protocol_log;
 pub mod reachable;

@@ -33,6 +33,8 @@ pub enum Door {
     Client,
     /// The WebSocket port.
     Websocket,
+    /// The MQTT port.
+    Mqtt,
 }
 
 /// Accepts until the server stops or enters lame duck mode.
@@ -94,6 +96,11 @@ fn start(shard: &Rc<Shard>, socket: std::net::TcpStream, facts: AcceptFacts) {
     let socket = Arc::new(socket);
     if facts.door == Door::Websocket {
         let opening = upgrade::run(shard.clone(), socket, addr, facts.over_limit);
+        tokio::task::spawn_local(opening);
+        return;
+    }
+    if facts.door == Door::Mqtt {
+        let opening = crate::mqtt::opening::run(shard.clone(), socket, addr, facts.over_limit);
         tokio::task::spawn_local(opening);
         return;
     }

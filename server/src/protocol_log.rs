@@ -78,6 +78,13 @@ pub fn delivered(server: &Server, to: &Client, line: &[u8], headers: &[u8], payl
     body(server, &label, "->>", headers, payload);
 }
 
+/// An MQTT packet came in (`<<-`) or goes out (`->>`).
+#[cold]
+pub fn packet(server: &Server, client: &Client, way: &str, packet: &dyn std::fmt::Display) {
+    let Some(label) = label(server, client) else { return };
+    tracing::trace!("{label} - {way} [{packet}]");
+}
+
 /// A subscription ended.
 #[cold]
 pub fn unsubscribed(server: &Server, client: &Client, sid: &[u8]) {

@@ -13,6 +13,8 @@ pub struct Listening {
     pub monitor: Option<SocketAddr>,
     /// Monitoring address with TLS.
     pub monitor_tls: Option<SocketAddr>,
+    /// MQTT address.
+    pub mqtt: Option<SocketAddr>,
     /// WebSocket address.
     pub websocket: Option<SocketAddr>,
     /// Addresses of this machine.

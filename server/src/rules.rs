@@ -101,6 +101,8 @@ fn close_excess(account: &AccountState, clients: &[Arc<Client>], limit: i64) {
 /// Closes a client from any thread with an `-ERR` that says why.
 pub fn dismiss(client: &Client, text: ErrText<'_>, reason: CloseReason) {
     // Its owner flushes what is queued before it closes.
-    let _ = client.out.push(|out| text.put_line(out));
+    if !client.mqtt {
+        let _ = client.out.push(|out| text.put_line(out));
+    }
     client.close(reason);
 }

@@ -191,12 +191,14 @@ async fn main_loop(program: &str, server: &Arc<Server>, log: &Log) -> Result<(),
     let client_addr = shown(&clients).ok_or("the client listener has no address")?;
     let monitor = bind_monitor(&o, o.http.port)?;
     let monitor_tls = bind_monitor(&o, o.http.tls_port)?;
+    let mqtt = crate::mqtt::opening::bind(&o)?;
     let websocket = websocket::bind(&o)?;
     let routes = route::listen::bind(&o)?;
     let _ = server.listening.set(Listening {
         client: Some(client_addr),
         monitor: shown(&monitor),
         monitor_tls: shown(&monitor_tls),
+        mqtt: shown(&mqtt),
         websocket: shown(&websocket),
         cluster: shown(&routes),
         interfaces: if server.routes.is_on { reachable::interfaces() } else { Vec::new() },
@@ -208,8 +210,10 @@ async fn main_loop(program: &str, server: &Arc<Server>, log: &Log) -> Result<(),
         let accept = move |l| tokio::spawn(listener::accept(server.clone(), l, door));
         listeners.into_iter().map(accept)
     };
-    let accepting: Vec<_> =
-        accept(clients, Door::Client).chain(accept(websocket, Door::Websocket)).collect();
+    let accepting: Vec<_> = accept(clients, Door::Client)
+        .chain(accept(websocket, Door::Websocket))
+        .chain(accept(mqtt, Door::Mqtt))
+        .collect();
     route::listen::start(server, routes);
     tokio::spawn(ocsp::refresh::run(server.tls.staples.clone(), server.stopped()));
     tokio::spawn(ocsp::cache_file::run(server.tls.statuses.clone(), server.stopped()));

@@ -268,10 +268,12 @@ impl Server {
     /// Time a client has for CONNECT, ns.
     pub fn auth_timeout(&self, kind: ConnectionKind) -> i64 {
         let options = self.options.load();
-        match (kind, options.websocket.authorization.timeout_ns) {
-            (ConnectionKind::Websocket, own @ 1..) => own,
-            _ => options.authorization.timeout_ns.max(1),
-        }
+        let own = match kind {
+            ConnectionKind::Websocket => options.websocket.authorization.timeout_ns,
+            ConnectionKind::Mqtt | ConnectionKind::MqttWs => options.mqtt.authorization.timeout_ns,
+            _ => 0,
+        };
+        if own > 0 { own } else { options.authorization.timeout_ns.max(1) }
     }
 
     /// Nonce for a new connection; only offered when nkeys are in use.

@@ -163,6 +163,7 @@ impl Subscription {
     pub fn client(&self) -> Option<&Arc<Client>> {
         match &self.target {
             Target::Client(c) => Some(c),
+            Target::Receiver(to) => to.mqtt_client(),
             _ => None,
         }
     }

@@ -77,6 +77,7 @@ impl RouteTls {
 #[derive(Debug, Default)]
 pub struct TlsState {
     clients: ArcSwapOption<ListenerTls>,
+    mqtt: ArcSwapOption<ListenerTls>,
     websocket: ArcSwapOption<ListenerTls>,
     admin: ArcSwapOption<ListenerTls>,
     routes: ArcSwapOption<RouteTls>,
@@ -90,6 +91,7 @@ pub struct TlsState {
 #[derive(Debug)]
 pub struct Prepared {
     clients: Option<Arc<ListenerTls>>,
+    mqtt: Option<Arc<ListenerTls>>,
     websocket: Option<Arc<ListenerTls>>,
     admin: Option<Arc<ListenerTls>>,
     routes: Option<Arc<RouteTls>>,
@@ -113,6 +115,7 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
             .transpose()
     };
     let clients = build("tls", options.tls.as_ref())?;
+    let mqtt = build("mqtt tls", options.mqtt.tls.as_ref())?;
     let websocket = build("websocket tls", options.websocket.tls.as_ref())?;
     let admin = build("admin tls", options.admin.tls.as_ref())?;
     if clients.as_ref().is_some_and(|tls| tls.settings.first && tls.settings.fallback.is_none()) {
@@ -124,18 +127,17 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
     let routes = routes.map(|tls| RouteTls::build(tls, options, &mut warnings).map(Arc::new));
     let routes = routes.transpose()?;
     let checks = |t: &Option<Arc<ListenerTls>>| t.as_ref().is_some_and(|t| t.ocsp_peer.is_some());
-    let ocsp_cache = (checks(&clients) || checks(&websocket))
+    let ocsp_cache = (checks(&clients) || checks(&websocket) || checks(&mqtt))
         .then(|| options.ocsp_cache.clone().unwrap_or_default());
     let cache_on_disk = options.ocsp_cache.is_some();
-    Ok(Prepared { clients, websocket, admin, routes, ocsp_cache, cache_on_disk, warnings })
+    Ok(Prepared { clients, mqtt, websocket, admin, routes, ocsp_cache, cache_on_disk, warnings })
 }
 
 /// Reads the files of connections that this version does not have, as nats-server does
 /// when it starts: a wrong name is found now, not when they are there.
 fn read_unused(options: &Options) -> Result<(), String> {
     let (leafnodes, gateway) = (&options.leafnodes, &options.gateway);
-    let listeners =
-        [("mqtt", &options.mqtt.tls), ("leafnodes", &leafnodes.tls), ("gateway", &gateway.tls)];
+    let listeners = [("leafnodes", &leafnodes.tls), ("gateway", &gateway.tls)];
     for (name, tls) in listeners {
         if let Some(tls) = tls {
             ListenerTls::build(tls, &format!("{name} tls"), options, &mut Vec::new())?;
@@ -157,7 +159,8 @@ fn read_unused(options: &Options) -> Result<(), String> {
 
 impl Prepared {
     fn staples(&self) -> Vec<Arc<Staple>> {
-        let listeners = [&self.clients, &self.websocket, &self.admin].into_iter().flatten();
+        let listeners =
+            [&self.clients, &self.mqtt, &self.websocket, &self.admin].into_iter().flatten();
         let listeners = listeners.map(|tls| &**tls);
         let routes = self.routes.iter().map(|tls| &tls.listener);
         listeners.chain(routes).flat_map(|tls| tls.staples.iter().cloned()).collect()
@@ -203,6 +206,7 @@ impl TlsState {
         }
         self.statuses.configure(prepared.ocsp_cache, prepared.cache_on_disk);
         self.clients.store(prepared.clients);
+        self.mqtt.store(prepared.mqtt);
         self.websocket.store(prepared.websocket);
         self.admin.store(prepared.admin);
         self.routes.store(prepared.routes);
@@ -212,6 +216,11 @@ impl TlsState {
     /// TLS of the client listener; `None`: plain TCP.
     pub fn clients(&self) -> Option<Arc<ListenerTls>> {
         self.clients.load_full()
+    }
+
+    /// TLS of the MQTT listener; `None`: plain TCP.
+    pub fn mqtt(&self) -> Option<Arc<ListenerTls>> {
+        self.mqtt.load_full()
     }
 
     /// TLS with other servers; `None`: plain TCP.

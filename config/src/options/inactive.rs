@@ -28,7 +28,6 @@ impl Options {
             ("gateway", gateway, "has no gateways: other clusters are not reached"),
             ("leafnodes.remotes", remotes, "has no leafnodes: their servers are not reached"),
             ("leafnodes", leafnodes, "has no leafnodes: those that come are not let in"),
-            ("mqtt", self.mqtt.listen.is_set(), "does not speak MQTT: devices cannot connect"),
         ];
         let sentence = |(name, _, lacks): &(&str, bool, &str)| {
             format!(

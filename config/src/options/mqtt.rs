@@ -21,7 +21,7 @@ pub struct MqttOptions {
     pub ack_wait_ns: i64,
     /// Time for a JetStream request; 0: default.
     pub js_api_timeout_ns: i64,
-    /// Unacknowledged QoS 1 messages of a subscription; 0: default.
+    /// Unacknowledged messages of a session; 0: default.
     pub max_ack_pending: u16,
     /// Domain of the streams, or empty.
     pub js_domain: String,

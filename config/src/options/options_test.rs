@@ -270,7 +270,7 @@ fn links_that_are_not_there_are_named() {
         ("gateway {name: A, port: 7222}", vec!["gateway"]),
         ("gateway {name: A, gateways: [{name: B, url: \"nats://b:7222\"}]}", vec!["gateway"]),
         ("leafnodes {port: 7422}", vec!["leafnodes"]),
-        ("leafnodes {port: 7422}\nmqtt {port: 1883}", vec!["leafnodes", "mqtt"]),
+        ("mqtt {port: 1883}", vec![]),
         ("leafnodes {remotes: [{url: \"nats://b:7422\"}]}", vec!["leafnodes.remotes"]),
     ] {
         let links = options(text).missing_links();

@@ -26,8 +26,8 @@ fn row(server: &Server, c: &ConnRow, closed: Option<(i64, CloseReason)>) -> Valu
     json!({
         "node": server.name,
         "cid": c.cid,
-        "name": f.name,
-        "kind": if c.websocket { "websocket" } else { "nats" },
+        "name": if f.mqtt_client.is_empty() { &*f.name } else { &*f.mqtt_client },
+        "kind": c.client_type,
         "lang": f.lang,
         "version": f.version,
         "account": f.account,

@@ -55,6 +55,8 @@ pub struct Client {
     pub out: Outbound,
     /// It came through the WebSocket listener.
     pub websocket: Option<Box<WebsocketFacts>>,
+    /// It speaks MQTT: no line of the NATS protocol may go to it.
+    pub mqtt: bool,
     /// CONNECT said `headers`.
     pub headers: AtomicBool,
     /// CONNECT said `echo` (or nothing).
@@ -92,6 +94,8 @@ pub struct Client {
 pub struct ClientFacts {
     /// `name`.
     pub name: String,
+    /// MQTT client identifier, or empty.
+    pub mqtt_client: Box<str>,
     /// `lang`.
     pub lang: String,
     /// `version`.
@@ -219,7 +223,7 @@ impl ClientFacts {
         let mut s = String::new();
         let version =
             if self.version.is_empty() { String::new() } else { format!("v{}", self.version) };
-        let about: Vec<&str> = [version.as_str(), &self.lang, &self.name]
+        let about: Vec<&str> = [version.as_str(), &self.lang, &self.name, &self.mqtt_client]
             .into_iter()
             .filter(|part| !part.is_empty())
             .collect();
@@ -250,6 +254,7 @@ impl Client {
             start: now,
             out,
             websocket: None,
+            mqtt: false,
             headers: AtomicBool::new(false),
             echo: AtomicBool::new(true),
             in_msgs: AtomicU64::new(0),
@@ -330,6 +335,8 @@ impl Client {
     /// How it connects.
     pub fn kind(&self) -> ConnectionKind {
         match self.websocket {
+            None if self.mqtt => ConnectionKind::Mqtt,
+            Some(_) if self.mqtt => ConnectionKind::MqttWs,
             None => ConnectionKind::Standard,
             Some(_) => ConnectionKind::Websocket,
         }
@@ -337,15 +344,20 @@ impl Client {
 
     /// The same in the words of monitoring and events.
     pub fn client_type(&self) -> &'static str {
-        if self.websocket.is_some() { "websocket" } else { "nats" }
+        match self.websocket {
+            _ if self.mqtt => "mqtt",
+            Some(_) => "websocket",
+            None => "nats",
+        }
     }
 
     /// `ip:port - cid:N - "v1.2:go:name" - "A/user:a"`, the label of its log
     /// lines; the last part comes with the login. With WebSocket it says `wid`,
-    /// and first the address a proxy speaks for.
+    /// and first the address a proxy speaks for; with MQTT `mid`.
     pub fn label(&self) -> String {
         let (addr, cid, facts) = (self.addr, self.cid, self.facts.lock().label());
         match &self.websocket {
+            _ if self.mqtt => format!("{addr} - mid:{cid}{facts}"),
             None => format!("{addr} - cid:{cid}{facts}"),
             Some(ws) => match ws.forwarded_for {
                 None => format!("{addr} - wid:{cid}{facts}"),

@@ -167,7 +167,7 @@ impl Session {
     }
 
     /// The subject after the account's mappings.
-    fn mapped(&mut self, subject: &[u8]) -> Renamed {
+    pub fn mapped(&mut self, subject: &[u8]) -> Renamed {
         let Some(identity) = &self.identity else { return Renamed::Unchanged };
         let mappings = &identity.account.mappings;
         if mappings.is_empty() {
@@ -181,7 +181,8 @@ impl Session {
         self.renamed.map(mappings, subject, cluster, random)
     }
 
-    fn allowed(&mut self, subject: &[u8], reply: &[u8], trace: Option<&Arc<Trace>>) -> bool {
+    /// Whether it may publish that; if not, it and the log are told.
+    pub fn allowed(&mut self, subject: &[u8], reply: &[u8], trace: Option<&Arc<Trace>>) -> bool {
         let permitted =
             self.rights.permissions.is_none() || self.rights.may_publish(&self.client, subject);
         if !permitted || self.is_reserved(subject) {

@@ -94,7 +94,8 @@ pub struct Session {
     pub stall: bool,
     /// What is processed came in a read that left more behind.
     pub streaming: bool,
-    inbound: Inbound,
+    /// The reading half.
+    pub inbound: Inbound,
     /// The start of an operation that has not come in full,
     partial: BytesMut,
     /// and the bytes it takes at least; 0: there is none.
@@ -154,6 +155,16 @@ pub fn register(shard: &Shard, client: Client) -> Arc<Client> {
 
 /// Starts the session of a connection on which the protocol may begin.
 pub fn begin(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) {
+    let mut session = open(shard, client, opened);
+    tokio::task::spawn_local(async move {
+        let reason = session.run().await;
+        // Once in its life: not worth room in every connection.
+        Box::pin(session.end(reason)).await;
+    });
+}
+
+/// The session of such a connection, with its timers running, for a task to serve.
+pub fn open(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) -> Session {
     let server = &shard.server;
     let options = server.options.load();
     let now = clock::now();
@@ -199,18 +210,16 @@ pub fn begin(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) {
     if let Err(reason) = session.recheck_certificate() {
         session.client.close(reason);
     }
-    session.welcome();
+    if !session.client.mqtt {
+        session.welcome();
+    }
     if session.account.is_none() {
         session.auth_deadline = now + server.auth_timeout(session.client.kind());
     }
     session.next_ping = now + session.ping_interval().min(FIRST_PING + jitter(shard));
     session.arm();
     shard.flush(&*session.client);
-    tokio::task::spawn_local(async move {
-        let reason = session.run().await;
-        // Once in its life: not worth room in every connection.
-        Box::pin(session.end(reason)).await;
-    });
+    session
 }
 
 fn jitter(shard: &Shard) -> i64 {
@@ -362,7 +371,8 @@ impl Session {
         }
     }
 
-    fn signals(&mut self, bits: u8) -> Result<(), CloseReason> {
+    /// Does what others have asked for; see [`signal`].
+    pub fn signals(&mut self, bits: u8) -> Result<(), CloseReason> {
         if bits == 0 {
             return Ok(());
         }
@@ -419,6 +429,8 @@ impl Session {
             // While the client shows life by itself, only its round trip is of
             // interest: once, and then every hour.
             let due = idle >= interval || !self.measured || now - self.ping_sent >= MEASURE_EVERY;
+            // MQTT has the client ask instead.
+            let due = due && !self.client.mqtt;
             if due && i64::from(self.pings_out) >= options.limits.ping_max {
                 self.send(|out| ErrText::StaleConnection.put_line(out));
                 crate::stats::add(&self.shard.stats.stale_connections, 1);
@@ -495,8 +507,11 @@ impl Session {
         }
     }
 
-    /// Queues protocol bytes for the peer.
+    /// Queues lines of the NATS protocol for the peer, if it speaks that.
     pub fn send(&self, encode: impl FnOnce(&mut Vec<u8>)) {
+        if self.client.mqtt {
+            return;
+        }
         if protocol_log::is_on() {
             let mut lines = Vec::new();
             encode(&mut lines);
@@ -512,7 +527,8 @@ impl Session {
         }
     }
 
-    async fn end(mut self, reason: CloseReason) {
+    /// Closes the connection, and tells who counts or watches it.
+    pub async fn end(mut self, reason: CloseReason) {
         self.client.close(reason);
         self.client.out.close();
         // Monitoring shows how many it had.

@@ -23,7 +23,7 @@ use gust_edge::websocket::framing::WebsocketFraming;
 use gust_edge::websocket::opening::{UpgradeError, WebsocketOpening};
 use gust_edge::websocket::{WebsocketFacts, policy};
 use gust_wire::client::ErrText;
-use gust_wire::websocket::upgrade::Upgrade;
+use gust_wire::websocket::upgrade::{Service, Upgrade};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -142,6 +142,7 @@ impl Opening {
         let out = std::mem::replace(&mut self.http.out, Outbound::new(self.socket.clone(), 0));
         let mut client =
             Client::new(server.next_cid(), self.addr, self.shard.id, clock::now(), out);
+        client.mqtt = upgrade.service == Service::Mqtt;
         client.websocket = Some(Box::new(WebsocketFacts {
             forwarded_for: upgrade.forwarded_for,
             cookies: upgrade.cookies.clone(),
@@ -157,6 +158,10 @@ impl Opening {
     fn begin(mut self, upgrade: Upgrade) {
         let client = self.client(upgrade);
         let client = register(&self.shard, client);
+        if client.mqtt {
+            let opened = Opened { inbound: self.http.inbound, nonce: None, tls: self.tls };
+            return crate::mqtt::begin(&self.shard, client, opened);
+        }
         let server = &self.shard.server;
         let nonce = server.nonce();
         let info = info_line(server, &Greeting::new(&client, nonce.as_deref()), None);
@@ -170,8 +175,10 @@ impl Opening {
         let client = self.client(upgrade);
         let server = &self.shard.server;
         let info = info_line(server, &Greeting::new(&client, server.nonce().as_deref()), None);
-        let _ = client.out.push(|out| out.extend_from_slice(&info));
-        let _ = client.out.push(|out| ErrText::MaximumConnections.put_line(out));
+        if !client.mqtt {
+            let _ = client.out.push(|out| out.extend_from_slice(&info));
+            let _ = client.out.push(|out| ErrText::MaximumConnections.put_line(out));
+        }
         tracing::error!("{} - maximum connections exceeded", client.label());
         client.out.close();
         client.out.drain(&self.socket, CloseReason::MaxConnectionsExceeded).await;

@@ -78,7 +78,12 @@ impl Receiver for Shadow {
             return false;
         }
         let to = self.import.here(m.to);
-        shard.deliver_to(&self.account, &self.original, &renamed(m, &to), origin, sum)
+        let mut m = renamed(m, &to);
+        if matches!(&self.original.target, Target::Receiver(to) if to.mqtt_client().is_some()) {
+            // They would say that it comes by the MQTT stream, but that is the exporter's.
+            m.headers = &[];
+        }
+        shard.deliver_to(&self.account, &self.original, &m, origin, sum)
     }
 
     fn is_announced(&self, _sub: &Subscription) -> bool {
@@ -191,6 +196,7 @@ pub fn unsubscribed(server: &Server, account: &Arc<AccountState>, sub: &Subscrip
 /// the server set up to bridge accounts.
 fn casts_shadows(sub: &Subscription) -> bool {
     matches!(sub.target, Target::Client(_) | Target::Stream { .. } | Target::Channel(_))
+        || sub.client().is_some()
 }
 
 /// Interests that changed, and where.

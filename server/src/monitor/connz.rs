@@ -38,7 +38,7 @@ pub struct Options {
     pub state: State,
     /// Only this user.
     pub user: String,
-    /// Only this MQTT client; there are none.
+    /// Only this MQTT client.
     pub mqtt_client: String,
     /// Only live connections with a subscription that overlaps this subject;
     /// empty = all.
@@ -110,7 +110,7 @@ pub fn connz(server: &Server, o: &Options) -> Result<Value, String> {
     rows.retain(|r| {
         (o.cid == 0 || r.conn.cid == o.cid)
             && (o.user.is_empty() || r.conn.facts.user == o.user)
-            && o.mqtt_client.is_empty()
+            && (o.mqtt_client.is_empty() || *r.conn.facts.mqtt_client == o.mqtt_client)
             && (!by_subject || r.closed.is_some() || listening.contains(&r.conn.cid))
     });
     sort(&mut rows, &o.sort, now);
@@ -238,7 +238,7 @@ fn conn(server: &Server, row: &Row, list: &[Arc<Subscription>], o: &Options, now
     };
     put("cid", c.cid.into());
     put("kind", "Client".into());
-    put("type", if c.websocket { "websocket" } else { "nats" }.into());
+    put("type", c.client_type.into());
     put("ip", c.addr.ip().to_string().into());
     put("port", c.addr.port().into());
     put("start", rfc3339(c.start).into());
@@ -259,11 +259,10 @@ fn conn(server: &Server, row: &Row, list: &[Arc<Subscription>], o: &Options, now
         put("stalls", c.stalls.into());
     }
     put("subscriptions", c.subs.into());
-    for (key, value) in
-        [("name", &c.facts.name), ("lang", &c.facts.lang), ("version", &c.facts.version)]
-    {
+    let said = [&*c.facts.name, &c.facts.lang, &c.facts.version, &c.facts.mqtt_client];
+    for (key, value) in ["name", "lang", "version", "mqtt_client"].into_iter().zip(said) {
         if !value.is_empty() {
-            put(key, value.as_str().into());
+            put(key, value.into());
         }
     }
     if let Some(key) = &c.facts.proxy {

@@ -30,7 +30,7 @@ pub async fn varz(server: &Server) -> Value {
     put("max_control_line", o.limits.max_control_line.into());
     put("max_payload", o.limits.max_payload.into());
     put("max_pending", o.limits.max_pending.into());
-    ["gateway", "leaf", "mqtt"].into_iter().for_each(|block| put(block, json!({})));
+    ["gateway", "leaf"].into_iter().for_each(|block| put(block, json!({})));
     put("jetstream", crate::monitor::jsz::varz_block(server).await);
     put("tls_timeout", tls_timeout(&o).into());
     put("write_deadline", o.limits.write_deadline_ns.into());
@@ -117,6 +117,7 @@ fn listeners(server: &Server, o: &gust_config::Options, m: &mut Map<String, Valu
     put("http_port", listening.monitor.map_or(0, |a| a.port()).into());
     put("http_base_path", o.http.base_path.as_str().into());
     put("https_port", listening.monitor_tls.map_or(0, |a| a.port()).into());
+    put("mqtt", mqtt(server, o));
     put("websocket", websocket(server, o));
 }
 
@@ -172,16 +173,15 @@ fn identity(server: &Server, m: &mut Map<String, Value>) {
 /// The WebSocket listener; `{}` without one, and without what is not set.
 fn websocket(server: &Server, o: &gust_config::Options) -> Value {
     let ws = &o.websocket;
-    let mut m = Map::new();
     if !ws.listen.is_set() {
-        return Value::Object(m);
+        return json!({});
     }
     let port = server.listening.get().and_then(|l| l.websocket).map_or(0, |a| a.port());
     let tls = server.tls.websocket();
     let timeout = ws.authorization.timeout_ns as f64 / 1e9;
     let pinned = tls.iter().flat_map(|t| &t.settings.pinned).map(String::as_str);
     let not_after = tls.as_ref().and_then(|t| t.settings.not_after);
-    for (key, value) in [
+    without_empty([
         ("host", ws.listen.host.as_str().into()),
         ("port", port.into()),
         ("advertise", ws.advertise.as_str().into()),
@@ -197,7 +197,33 @@ fn websocket(server: &Server, o: &gust_config::Options) -> Value {
         ("compression", ws.compression.into()),
         ("tls_ocsp_peer_verify", tls.as_ref().is_some_and(|t| t.ocsp_peer.is_some()).into()),
         ("tls_cert_not_after", not_after.map_or(Value::Null, |at| rfc3339(at).into())),
-    ] {
+    ])
+}
+
+/// The MQTT listener, likewise.
+fn mqtt(server: &Server, o: &gust_config::Options) -> Value {
+    let Some(at) = server.listening.get().and_then(|l| l.mqtt) else { return json!({}) };
+    let (mqtt, tls) = (&o.mqtt, server.tls.mqtt());
+    let pinned = tls.iter().flat_map(|t| &t.settings.pinned).map(String::as_str);
+    without_empty([
+        ("host", mqtt.listen.host.as_str().into()),
+        ("port", at.port().into()),
+        ("no_auth_user", mqtt.no_auth_user.as_str().into()),
+        ("auth_timeout", (mqtt.authorization.timeout_ns as f64 / 1e9).into()),
+        ("tls_map", tls.as_ref().is_some_and(|t| t.settings.map).into()),
+        ("tls_timeout", tls.as_ref().map(|t| t.settings.timeout.as_secs_f64()).into()),
+        ("tls_pinned_certs", pinned.collect()),
+        ("js_domain", mqtt.js_domain.as_str().into()),
+        ("ack_wait", mqtt.ack_wait_ns.into()),
+        ("max_ack_pending", mqtt.max_ack_pending.into()),
+        ("tls_ocsp_peer_verify", tls.as_ref().is_some_and(|t| t.ocsp_peer.is_some()).into()),
+        ("tls_cert_not_after", tls.as_ref().and_then(|t| t.settings.not_after).map(rfc3339).into()),
+    ])
+}
+
+fn without_empty<const N: usize>(members: [(&str, Value); N]) -> Value {
+    let mut m = Map::new();
+    for (key, value) in members {
         let empty = match &value {
             Value::Null => true,
             Value::Bool(b) => !b,

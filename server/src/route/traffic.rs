@@ -111,6 +111,8 @@ impl Traffic {
             change += list.announce(self.peer.number, piece, value);
         }
         server.stats.subscriptions.fetch_add(change, Relaxed);
+        // Push consumers here may deliver to clients there.
+        entries().for_each(|one| server.interest_changed_anywhere(&of.account, one.subject));
         self.link.heard.fetch_add((of.heard.len() as u64).wrapping_sub(before), Relaxed);
         Some(())
     }

@@ -29,6 +29,7 @@ pub fn client_info(server: &Server, client: &Client) -> ClientInfo {
         acc,
         kind: "Client".to_owned(),
         client_type: client.client_type().to_owned(),
+        client_id: f.mqtt_client.into(),
         ..ClientInfo::default()
     };
     if let Some(token) = &f.token {

@@ -21,11 +21,11 @@ pub fn deliver(
     origin: Origin<'_>,
     sum: &mut Delivered,
 ) -> bool {
+    if let Some(client) = sub.client() {
+        let to = Recipient { account, sub, client, listens_to: &sub.subject };
+        return to.deliver(shard, trace, m, origin, sum);
+    }
     match &sub.target {
-        Target::Client(client) => {
-            let to = Recipient { account, sub, client, listens_to: &sub.subject };
-            to.deliver(shard, trace, m, origin, sum)
-        }
         Target::Stream { shard: at, group, call: StreamCall::Publish } => {
             super::stream::publish(shard, trace, account, (*at, *group), m, origin);
             sum.receivers += 1;

@@ -9,6 +9,7 @@ mod delivery;
 mod faults;
 mod members;
 mod membership;
+mod mqtt;
 mod peer;
 mod placement;
 mod pods;

@@ -236,3 +236,17 @@ async fn who_was_let_in_for_a_time_leaves_with_it() {
     raw.expect(&["PONG"]);
     assert_eq!(raw.rest(), "-ERR 'User Authentication Expired'\r\n");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_decides_on_mqtt_clients_too() {
+    use gust_tests::mqtt::{Connect, Device};
+    let accounts = config("", "10").replace("APP {", "APP { jetstream: on,");
+    let server = configured(&crate::mqtt::config("", &accounts));
+    let seen = serve(&server, false, bob).await;
+    let as_bob = |pass| Connect { id: "crane", login: Some(("bob", pass)), ..Connect::default() };
+    assert_eq!(Device::connect(&server, as_bob("breaks")).err(), Some(5));
+    let mut device = Device::connect(&server, as_bob("builds")).unwrap();
+    assert_eq!(["a", "b", "c"].map(|filter| device.subscribe(filter, 0)), [0, 0, 0x80]);
+    let client = seen.lock().unwrap().pop().unwrap().nats.client_info;
+    assert_eq!([client.client_type, client.mqtt_id], ["mqtt", "crane"]);
+}

@@ -65,11 +65,11 @@ fn files_of_tls_are_read_by_every_check() {
     }
 }
 
-/// Devices and leafnodes that are not let in are no detail of the log.
+/// Clusters and leafnodes that are not let in are no detail of the log.
 #[tokio::test]
 async fn links_that_are_missing_are_told_everywhere() {
     for (name, block) in
-        [("mqtt", "mqtt { port: 1883 }"), ("leafnodes", "leafnodes { port: 7422 }")]
+        [("gateway", "gateway { name: A, port: 7222 }"), ("leafnodes", "leafnodes { port: 7422 }")]
     {
         let text = format!("server_name: s\njetstream: enabled\n{block}\n");
         let told = format!("{name} is configured, but this version");

@@ -31,6 +31,7 @@ mod limits;
 mod logins;
 mod mappings;
 mod monitoring;
+mod mqtt;
 mod ocsp;
 mod ocsp_answers;
 mod ocsp_peer;

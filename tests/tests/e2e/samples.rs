@@ -35,9 +35,10 @@ const SAMPLES: [(&str, &[&str], &[&str]); 12] = [
     ("proxy.conf", &[ADMIN], &[USER, NOBODY]),
 ];
 
-const ELSEWHERE: [&str; 10] = [
+const ELSEWHERE: [&str; 11] = [
     "console.conf",
     "full.conf",
+    "mqtt.conf",
     "operator.conf",
     "operator-memory.conf",
     "tls.conf",

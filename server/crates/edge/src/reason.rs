@@ -43,6 +43,10 @@ pub enum CloseReason {
     NoRespondersRequiresHeaders,
     /// Closed by an operator.
     Kicked,
+    /// Another MQTT connection has taken its session.
+    DuplicateClientId,
+    /// The streams that an MQTT client needs did not do what it asked for.
+    JetStreamUnavailable,
     /// The TLS handshake failed or took too long.
     TlsHandshakeFailure,
     /// More subscriptions than its limits allow after they were changed.
@@ -85,6 +89,8 @@ impl fmt::Display for CloseReason {
             Self::MissingAccount => "Missing Account",
             Self::NoRespondersRequiresHeaders => "No Responders Requires Headers",
             Self::Kicked => "Kicked",
+            Self::DuplicateClientId => "Duplicate Client ID",
+            Self::JetStreamUnavailable => "JetStream Unavailable",
             Self::TlsHandshakeFailure => "TLS Handshake Failure",
             Self::MaxSubscriptionsExceeded => "Maximum Subscriptions Exceeded",
             Self::AuthenticationExpired => "Authentication Expired",

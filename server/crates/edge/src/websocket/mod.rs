@@ -46,8 +46,7 @@ pub fn policy(options: &Options) -> Policy {
         // Checked when the configuration was read.
         allowed_origins: ws.allowed_origins.iter().filter_map(|o| Origin::parse(o)).collect(),
         compression: ws.compression,
-        // There is no MQTT to hand such a connection to.
-        mqtt: false,
+        mqtt: options.mqtt.listen.is_set(),
         cookies: CookieNames {
             jwt: ws.jwt_cookie.clone(),
             user: ws.user_cookie.clone(),

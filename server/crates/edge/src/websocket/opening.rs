@@ -86,7 +86,7 @@ impl WebsocketOpening {
         };
         put_accept(&mut answer, &upgrade, headers);
         self.send(&answer).await?;
-        if upgrade.service != Service::Client {
+        if upgrade.service == Service::Leafnode {
             self.say_goodbye(CloseReason::ProtocolViolation).await;
             return Err(UpgradeError::Leafnode);
         }

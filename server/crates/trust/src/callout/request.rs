@@ -26,6 +26,8 @@ pub struct Applicant<'a> {
     pub ip: IpAddr,
     /// Connection id.
     pub cid: u64,
+    /// MQTT client identifier, or empty.
+    pub mqtt_client: &'a str,
     /// The nonce INFO offered it.
     pub nonce: Option<&'a str>,
     /// What it presented, if anything.
@@ -90,9 +92,10 @@ fn client_info(
         kind: "Client".to_owned(),
         client_type: match applicant.kind {
             ConnectionKind::Websocket => "websocket".to_owned(),
+            ConnectionKind::Mqtt | ConnectionKind::MqttWs => "mqtt".to_owned(),
             _ => "nats".to_owned(),
         },
-        mqtt_id: String::new(),
+        mqtt_id: applicant.mqtt_client.to_owned(),
         nonce: nonce.unwrap_or_default().to_owned(),
     }
 }

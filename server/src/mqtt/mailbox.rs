@@ -1,0 +1,108 @@
+//! What streams, and other connections, send to a connection's task.
+
+use crate::account::AccountState;
+use crate::deliver::{Delivered, Message, Origin, OwnedMessage, Receiver};
+use crate::shard::Shard;
+use crate::subscription::{Subscription, Target};
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// Bytes that may wait, more than a consumer's flow control lets come. Further messages are
+/// dropped, like those between two servers whose connection fails.
+const MAX_BYTES: usize = 64 << 20;
+
+/// Receives the messages of some subjects for as long as it lives.
+pub struct Mailbox {
+    shard: Rc<Shard>,
+    account: Arc<AccountState>,
+    queue: Arc<Queue>,
+    subs: Vec<Arc<Subscription>>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    /// With their bytes.
+    messages: Mutex<(VecDeque<OwnedMessage>, usize)>,
+    filled: Notify,
+}
+
+impl Mailbox {
+    /// One that listens to nothing yet.
+    pub fn new(shard: &Rc<Shard>, account: &Arc<AccountState>) -> Self {
+        let (shard, account) = (shard.clone(), account.clone());
+        Self { shard, account, queue: Arc::default(), subs: Vec::new() }
+    }
+
+    /// Listens to `subject` too, as a member of `group` unless that is empty.
+    pub fn listen(&mut self, subject: &str, group: &str) {
+        let server = &self.shard.server;
+        let target = Target::Receiver(Box::new(self.queue.clone()));
+        let sub = Subscription::new(subject.as_bytes(), server.next_sub_id(), target);
+        let sub = Arc::new(Subscription { queue: group.as_bytes().into(), ..sub });
+        server.subscribe(&self.shard, &self.account, &sub);
+        self.subs.push(sub);
+    }
+
+    /// The oldest message.
+    pub fn pop(&self) -> Option<OwnedMessage> {
+        let (messages, bytes) = &mut *self.queue.messages.lock();
+        let message = messages.pop_front();
+        match &message {
+            Some(message) => *bytes -= size(message),
+            None => *messages = VecDeque::new(),
+        }
+        message
+    }
+
+    /// Resolves when it is not empty.
+    pub async fn filled(&self) {
+        while self.queue.messages.lock().0.is_empty() {
+            self.queue.filled.notified().await;
+        }
+    }
+}
+
+impl Drop for Mailbox {
+    fn drop(&mut self) {
+        for sub in &self.subs {
+            self.shard.server.unsubscribe(&self.shard, &self.account, sub);
+        }
+        // Cached matches of others may keep the queue for long.
+        *self.queue.messages.lock() = (VecDeque::new(), MAX_BYTES);
+    }
+}
+
+impl Receiver for Arc<Queue> {
+    fn receive(
+        &self,
+        _: &Shard,
+        _: &Arc<AccountState>,
+        m: &Message<'_>,
+        _: Origin<'_>,
+        sum: &mut Delivered,
+    ) -> bool {
+        let message = m.to_owned_message();
+        {
+            let (messages, bytes) = &mut *self.messages.lock();
+            if *bytes >= MAX_BYTES {
+                return false;
+            }
+            *bytes += size(&message);
+            messages.push_back(message);
+        }
+        self.filled.notify_one();
+        sum.receivers += 1;
+        true
+    }
+
+    fn is_announced(&self, _: &Subscription) -> bool {
+        true
+    }
+}
+
+fn size(m: &OwnedMessage) -> usize {
+    size_of::<OwnedMessage>() + m.subject.len() + m.reply.len() + m.headers.len() + m.payload.len()
+}

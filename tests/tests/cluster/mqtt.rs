@@ -1,0 +1,64 @@
+//! MQTT sessions belong to the cluster, not to a server.
+
+use crate::streams::{api, leader_of, wait_for_leader};
+use crate::world::{Cluster, get, until};
+use gust_tests::mqtt::*;
+use serde_json::json;
+
+fn start() -> Cluster {
+    let config = "jetstream {}
+        mqtt { listen: \"127.0.0.1:-1\", js_api_timeout: \"60s\", ack_wait: \"1h\"
+            authorization { timeout: 60 } }";
+    let cluster = Cluster::start(3, config);
+    for server in &cluster.servers {
+        wait_for_leader(server);
+        until(|| server.log(), || get(server, "/jsz")["meta_cluster"]["cluster_size"] == 3);
+    }
+    cluster
+}
+
+#[test]
+fn a_second_connection_takes_the_session_from_the_first() {
+    let servers = start().servers;
+    let mut watcher = Device::clean(&servers[2]);
+    watcher.subscribe("state", 1);
+    let will = Some(("state", "gone"));
+    let connect = Connect { id: "d", lasting: true, will, ..Connect::default() };
+    let mut first = Device::connect(&servers[0], connect).unwrap();
+    first.subscribe("a", 1);
+    watcher.publish(QOS1, "a", "x");
+    let id = first.expect(QOS1, "a", "x");
+
+    let mut second = Device::lasting(&servers[1], "d");
+    assert_eq!(second.expect(QOS1 | DUP, "a", "x"), id);
+    first.rest();
+    watcher.take("state", "gone");
+    let closed = get(&servers[0], "/connz?state=closed&mqtt_client=d");
+    assert_eq!(closed["connections"][0]["reason"], "Duplicate Client ID");
+}
+
+#[tokio::test]
+async fn sessions_and_messages_outlive_the_server_that_leads() {
+    let mut cluster = start();
+    let mut absent = Device::lasting(&cluster.servers[0], "absent");
+    absent.subscribe("a/+", 1);
+    absent.leave();
+    let client = cluster.client(0).await;
+    let info = api(&client, "STREAM.INFO.$MQTT_msgs", json!({})).await;
+    assert_eq!(info["config"]["num_replicas"], 3);
+    let leader: usize = leader_of(&client, "$MQTT_msgs").await[1..].parse().unwrap();
+    cluster.servers.swap(leader - 1, 2);
+    let mut stays = Device::lasting(&cluster.servers[0], "stays");
+    stays.subscribe("a/2", 1);
+    Device::clean(&cluster.servers[2]).publish(QOS1 | RETAIN, "a/1", "before");
+    cluster.servers[2].kill().unwrap();
+    cluster.wait(2);
+
+    Device::clean(&cluster.servers[1]).publish(QOS1, "a/2", "after");
+    stays.take("a/2", "after");
+    let mut back = Device::lasting(&cluster.servers[1], "absent");
+    back.take("a/1", "before");
+    back.take("a/2", "after");
+    back.subscribe("a/1", 0);
+    back.expect(RETAIN, "a/1", "before");
+}
