@@ -8,6 +8,10 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Bytes taken from the socket at once, as nats.go does: larger reads would flatter a server
+/// that writes much at a time.
+pub const READ: usize = 32 << 10;
+
 /// Where a client connects, and how.
 #[derive(Debug, Clone, Default)]
 pub struct Access {
@@ -56,7 +60,7 @@ impl Client {
             None => Socket::Plain(tcp),
             Some(config) => crate::tls::upgrade(tcp, config)?,
         };
-        let mut c = Client { socket, buf: vec![0; 256 << 10], start: 0, end: 0 };
+        let mut c = Client { socket, buf: vec![0; READ], start: 0, end: 0 };
         let text = format!(
             "CONNECT {{{}\"verbose\":false,\"pedantic\":false,\"headers\":true,\"no_responders\":true,\
               \"protocol\":1,\"name\":\"bench\",\"lang\":\"rust\",\"version\":\"1.0\"}}\r\nPING\r\n",
@@ -159,11 +163,9 @@ impl Client {
                     let head = whole[..line].trim_ascii_end();
                     let mut parts = head.split(|b| *b == b' ').filter(|p| !p.is_empty());
                     let with_headers = parts.next() == Some(b"HMSG");
-                    let rest: Vec<&[u8]> = parts.collect();
-                    let reply = match (with_headers, rest.len()) {
-                        (false, 4) | (true, 5) => rest[2],
-                        _ => &[],
-                    };
+                    let third = parts.nth(2).unwrap_or_default();
+                    let has_reply = parts.count() > usize::from(with_headers);
+                    let reply = if has_reply { third } else { &[] };
                     f(Received { reply, body: &whole[line + 1..total - 2] });
                     n += 1;
                 }

@@ -1,6 +1,6 @@
 //! Scenarios without JetStream.
 
-use crate::client::{Access, Client};
+use crate::client::{Access, Client, READ};
 use crate::measure::{Meter, Sample, histogram};
 use crate::server::{Mode, Server, Setup};
 use anyhow::Result;
@@ -132,7 +132,7 @@ fn drain(
     grouped: bool,
     received: &std::sync::atomic::AtomicU64,
 ) -> Result<()> {
-    let mut buf = vec![0; 512 << 10];
+    let mut buf = vec![0; READ];
     let mut bytes = 0;
     let mut reported = 0;
     // Who waits while another member of the group gets the last message sees it late.
@@ -221,7 +221,7 @@ pub fn request_beside(
             let done = &done;
             // Ends with the server's socket, or when nothing comes any more.
             s.spawn(move || {
-                let mut buf = vec![0; 512 << 10];
+                let mut buf = vec![0; READ];
                 while !done.load(Relaxed) && c.socket.read(&mut buf).is_ok_and(|n| n > 0) {}
             });
         }
@@ -279,7 +279,7 @@ fn ask(access: &Access, id: u64, requests: u64) -> Result<hdrhistogram::Histogra
     Ok(latency)
 }
 
-/// Memory with `connections` idle clients; the rate is without meaning.
+/// Memory with `connections` idle clients.
 pub fn idle(program: &Path, mode: Mode, setup: &Setup, connections: u64) -> Result<Sample> {
     let server = Server::start(program, mode, setup)?;
     let mut clients = Vec::new();
@@ -293,7 +293,8 @@ pub fn idle(program: &Path, mode: Mode, setup: &Setup, connections: u64) -> Resu
     thread::sleep(std::time::Duration::from_secs(3));
     let cost = server.cost()?;
     Ok(Sample {
-        rate: connections.max(1) as f64,
+        rate: 1.0 / cost.rss as f64,
+        per_peer: Some(cost.rss as f64 / connections.max(1) as f64),
         cpu_us: cost.cpu_us / connections.max(1) as f64,
         rss: cost.rss,
         ..Sample::default()

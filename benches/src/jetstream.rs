@@ -9,23 +9,99 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::path::Path;
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// Encrypts the store.
-const SEALED: &str = "key: bench-key, cipher: aes";
+/// Where and how the streams of a scenario are kept.
+#[derive(Debug, Clone, Copy)]
+pub struct Store {
+    storage: &'static str,
+    /// Replicas of each stream, and servers.
+    pub replicas: usize,
+    /// More members of the JetStream block.
+    options: &'static str,
+}
 
-fn stream(c: &mut Client, name: &str, subject: &str, storage: &str, more: &str) -> Result<()> {
-    let config = format!(
-        "{{\"name\":\"{name}\",\"subjects\":[\"{subject}\"],\"storage\":\"{storage}\",\
-         \"retention\":\"limits\",\"discard\":\"old\",\"max_msgs\":-1,\"max_bytes\":-1,\
-         \"num_replicas\":1{more}}}"
-    );
-    c.api(&format!("$JS.API.STREAM.CREATE.{name}"), &config)?;
+/// Files on one server.
+pub const FILE: Store = Store { storage: "file", replicas: 1, options: "" };
+/// The memory of one server.
+pub const MEMORY: Store = Store { storage: "memory", ..FILE };
+/// Encrypted files on one server.
+pub const AES: Store = Store { options: "key: bench-key, cipher: aes", ..FILE };
+/// Files on three servers.
+pub const R3: Store = Store { replicas: 3, ..FILE };
+
+impl Store {
+    /// Starts its servers and waits until they can make streams.
+    pub fn start(self, program: &Path, mode: Mode) -> Result<Server> {
+        let setup = Setup { store: self.options, others: self.replicas - 1, ..Setup::jetstream() };
+        let server = Server::start(program, mode, &setup)?;
+        let config = self.config("READY", "ready", "");
+        until(|| {
+            let mut c = Client::connect(&server.access)?;
+            // A cluster without a leader may not answer at all.
+            c.socket.tcp().set_read_timeout(Some(Duration::from_millis(250)))?;
+            c.api("$JS.API.STREAM.CREATE.READY", &config)
+        })?;
+        Ok(server)
+    }
+
+    /// The configuration of a stream; `more` are further members, each behind a comma.
+    fn config(self, name: &str, subject: &str, more: &str) -> String {
+        let Store { storage, replicas, .. } = self;
+        format!(
+            r#"{{"name":"{name}","subjects":["{subject}"],"storage":"{storage}","num_replicas":{replicas}{more}}}"#
+        )
+    }
+
+    /// Creates a stream.
+    pub fn stream(self, c: &mut Client, name: &str, subject: &str, more: &str) -> Result<()> {
+        c.api(&format!("$JS.API.STREAM.CREATE.{name}"), &self.config(name, subject, more))?;
+        Ok(())
+    }
+}
+
+/// Creates the durable pull consumer `C`.
+pub fn durable(c: &mut Client, stream: &str) -> Result<()> {
+    let config = r#"{"durable_name":"C","ack_policy":"explicit","max_ack_pending":10000}"#;
+    let request = format!(r#"{{"stream_name":"{stream}","config":{config}}}"#);
+    c.api(&format!("$JS.API.CONSUMER.DURABLE.CREATE.{stream}.C"), &request)?;
     Ok(())
 }
 
+/// The number of the server that leads a stream; 0 without a cluster.
+pub fn leader(c: &mut Client, stream: &str) -> Result<u64> {
+    let info = c.api(&format!("$JS.API.STREAM.INFO.{stream}"), "")?;
+    let name = info["cluster"]["leader"].as_str().unwrap_or_default();
+    Ok(name.trim_start_matches('n').parse().unwrap_or(0))
+}
+
+/// Tries again for up to two minutes.
+pub fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let start = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if start.elapsed().as_secs() < 120 => thread::sleep(Duration::from_millis(5)),
+            result => return result,
+        }
+    }
+}
+
+/// Whether this answer to a publish says that the message is stored.
+pub fn is_stored(answer: &[u8]) -> bool {
+    answer.starts_with(br#"{"stream""#)
+}
+
+/// Creates stream `S` on `s.>`; returns where its leader takes clients. Elsewhere the result
+/// would depend on who happened to win the election.
+pub fn one_stream(server: &Server, store: Store, more: &str) -> Result<Access> {
+    let mut c = Client::connect(&server.access)?;
+    store.stream(&mut c, "S", "s.>", more)?;
+    server.settle()?;
+    Ok(server.access_of(leader(&mut c, "S")?).clone())
+}
+
 /// Publishes `messages` on `subject(n)` with up to `window` unacknowledged.
-fn pump(
+pub fn pump(
     access: &Access,
     id: u64,
     window: u64,
@@ -59,7 +135,7 @@ fn pump(
         }
         let mut error = None;
         let n = c.messages(|m| {
-            if error.is_none() && memchr::memmem::find(m.body, b"\"error\"").is_some() {
+            if error.is_none() && !is_stored(m.body) {
                 error = Some(String::from_utf8_lossy(m.body).into_owned());
             }
         })? as u64;
@@ -81,32 +157,41 @@ fn pump(
 pub fn publish(
     program: &Path,
     mode: Mode,
-    storage: &str,
+    store: Store,
     connections: u64,
     window: u64,
     size: usize,
     streams: u64,
     messages: u64,
 ) -> Result<Sample> {
-    // All that is not memory is a file; what else it says is configured.
-    let (storage, store) = match storage.split_once(' ') {
-        Some((storage, _)) => (storage, SEALED),
-        None => (storage, ""),
-    };
-    let setup = Setup { store, ..Setup::jetstream() };
-    let server = Server::start(program, mode, &setup)?;
+    let server = store.start(program, mode)?;
     let mut c = Client::connect(&server.access)?;
     for i in 0..streams {
-        stream(&mut c, &format!("S{i}"), &format!("s.{i}"), storage, "")?;
+        store.stream(&mut c, &format!("S{i}"), &format!("s.{i}"), "")?;
     }
+    server.settle()?;
+    // The first connection is at the leader, the others take turns with the servers.
+    let first = leader(&mut c, "S0")?;
     let each = messages / connections;
     let meter = Meter::start(&server)?;
     let latency = parallel(connections, |id| {
-        pump(&server.access, id, (window / connections).max(1), size, each, |n, out| {
-            let _ = write!(out, "s.{}", (n * connections + id) % streams);
-        })
+        pump(
+            server.access_of(first + id),
+            id,
+            (window / connections).max(1),
+            size,
+            each,
+            |n, out| {
+                let _ = write!(out, "s.{}", (n * connections + id) % streams);
+            },
+        )
     })?;
-    let sample = meter.done(&server, each * connections, Some(&latency))?;
+    let mut sample = meter.done(&server, each * connections, Some(&latency))?;
+    if window == 1 {
+        sample.note = crate::disk::sync_time()?;
+    } else if size >= 16 << 10 {
+        sample.note = crate::disk::bandwidth()?;
+    }
     let info = c.api("$JS.API.STREAM.INFO.S0", "")?;
     let stored = info["state"]["messages"].as_u64().unwrap_or(0);
     ensure!(
@@ -120,16 +205,15 @@ pub fn publish(
 /// Creates `streams` file streams that nothing is written to, with 64 requests in flight;
 /// memory is that of one of them.
 pub fn create(program: &Path, mode: Mode, streams: u64) -> Result<Sample> {
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    // What the first one needs is not the others'.
-    stream(&mut Client::connect(&server.access)?, "FIRST", "first", "file", "")?;
+    let server = FILE.start(program, mode)?;
     let each = streams / 4;
     let meter = Meter::start(&server)?;
     let before = server.cost()?.rss;
     parallel(4, |id| create_some(&server.access, id, each))?;
     let sample = meter.done(&server, each * 4, None)?;
     let per_peer = sample.rss.saturating_sub(before) as f64 / (each * 4) as f64;
-    Ok(Sample { per_peer: Some(per_peer), ..sample })
+    let note = format!("{:.0} created per second", sample.rate);
+    Ok(Sample { per_peer: Some(per_peer), note, ..sample })
 }
 
 fn create_some(access: &Access, id: u64, streams: u64) -> Result<Histogram<u64>> {
@@ -157,7 +241,11 @@ fn create_some(access: &Access, id: u64, streams: u64) -> Result<Histogram<u64>>
     Ok(histogram())
 }
 
-fn parallel(n: u64, f: impl Fn(u64) -> Result<Histogram<u64>> + Sync) -> Result<Histogram<u64>> {
+/// Runs `f` on `n` threads and adds up their latencies.
+pub fn parallel(
+    n: u64,
+    f: impl Fn(u64) -> Result<Histogram<u64>> + Sync,
+) -> Result<Histogram<u64>> {
     let mut all = histogram();
     let results: Vec<Result<Histogram<u64>>> = thread::scope(|s| {
         let threads: Vec<_> = (0..n)
@@ -186,19 +274,21 @@ fn fill(access: &Access, messages: u64, subjects: u64) -> Result<()> {
 }
 
 /// A pull consumer drained in batches of 100, each message acknowledged.
-pub fn fetch_ack(program: &Path, mode: Mode, storage: &str, messages: u64) -> Result<Sample> {
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(&mut c, "S", "s.>", storage, "")?;
-    fill(&server.access, messages, 100)?;
-    c.api(
-        "$JS.API.CONSUMER.DURABLE.CREATE.S.C",
-        "{\"stream_name\":\"S\",\"config\":{\"durable_name\":\"C\",\"ack_policy\":\"explicit\",\
-         \"deliver_policy\":\"all\",\"max_ack_pending\":10000}}",
-    )?;
-    c.send(b"SUB _INBOX.f 5\r\n")?;
-    c.flush()?;
+pub fn fetch_ack(program: &Path, mode: Mode, store: Store, messages: u64) -> Result<Sample> {
+    let server = store.start(program, mode)?;
+    let access = one_stream(&server, store, "")?;
+    fill(&access, messages, 100)?;
+    let mut c = Client::connect(&access)?;
+    durable(&mut c, "S")?;
+    server.settle()?;
     let meter = Meter::start(&server)?;
+    fetch(&mut c, messages)?;
+    meter.done(&server, messages, None)
+}
+
+/// Takes `messages` from consumer `C` of stream `S` and acknowledges each.
+pub fn fetch(c: &mut Client, messages: u64) -> Result<()> {
+    c.send(b"SUB _INBOX.f 5\r\n")?;
     let mut got = 0;
     let mut out = Vec::new();
     while got < messages {
@@ -216,16 +306,15 @@ pub fn fetch_ack(program: &Path, mode: Mode, storage: &str, messages: u64) -> Re
             got += n;
         }
     }
-    c.flush()?;
-    meter.done(&server, messages, None)
+    c.flush()
 }
 
 /// A push consumer without acks reads the stream from the start.
-pub fn replay(program: &Path, mode: Mode, storage: &str, messages: u64) -> Result<Sample> {
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(&mut c, "S", "s.>", storage, "")?;
-    fill(&server.access, messages, 100)?;
+pub fn replay(program: &Path, mode: Mode, store: Store, messages: u64) -> Result<Sample> {
+    let server = store.start(program, mode)?;
+    let access = one_stream(&server, store, "")?;
+    fill(&access, messages, 100)?;
+    let mut c = Client::connect(&access)?;
     c.send(b"SUB deliver.bench 5\r\n")?;
     c.flush()?;
     let meter = Meter::start(&server)?;
@@ -243,12 +332,12 @@ pub fn replay(program: &Path, mode: Mode, storage: &str, messages: u64) -> Resul
 }
 
 /// Direct gets by subject, 100 in flight.
-pub fn direct_get(program: &Path, mode: Mode, storage: &str, gets: u64) -> Result<Sample> {
+pub fn direct_get(program: &Path, mode: Mode, store: Store, gets: u64) -> Result<Sample> {
     const KEYS: u64 = 100_000;
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(&mut c, "S", "s.>", storage, ",\"allow_direct\":true,\"max_msgs_per_subject\":1")?;
-    fill(&server.access, KEYS, KEYS)?;
+    let server = store.start(program, mode)?;
+    let access = one_stream(&server, store, ",\"allow_direct\":true,\"max_msgs_per_subject\":1")?;
+    fill(&access, KEYS, KEYS)?;
+    let mut c = Client::connect(&access)?;
     c.send(b"SUB _INBOX.g 5\r\n")?;
     c.flush()?;
     let meter = Meter::start(&server)?;
@@ -275,22 +364,19 @@ pub fn direct_get(program: &Path, mode: Mode, storage: &str, gets: u64) -> Resul
 pub fn kv_put(
     program: &Path,
     mode: Mode,
-    storage: &str,
+    store: Store,
     subjects: u64,
     messages: u64,
 ) -> Result<Sample> {
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(
-        &mut c,
-        "S",
-        "s.>",
-        storage,
+    let server = store.start(program, mode)?;
+    let access = one_stream(
+        &server,
+        store,
         ",\"allow_direct\":true,\"max_msgs_per_subject\":1,\"allow_rollup_hdrs\":true,\
          \"deny_delete\":true",
     )?;
     let meter = Meter::start(&server)?;
-    let latency = pump(&server.access, 1, 1000, 128, messages, |n, out| {
+    let latency = pump(&access, 1, 1000, 128, messages, |n, out| {
         let n = n.wrapping_mul(7919) % subjects;
         let _ = write!(out, "s.region-{}.device.{n:012}", n % 7);
     })?;
@@ -299,11 +385,10 @@ pub fn kv_put(
 
 /// One small message on each of many subjects: the memory is the result.
 pub fn subjects(program: &Path, mode: Mode, subjects: u64) -> Result<Sample> {
-    let server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(&mut c, "S", "s.>", "file", "")?;
+    let server = FILE.start(program, mode)?;
+    let access = one_stream(&server, FILE, "")?;
     let meter = Meter::start(&server)?;
-    let latency = pump(&server.access, 1, 1000, 16, subjects, |n, out| {
+    let latency = pump(&access, 1, 1000, 16, subjects, |n, out| {
         let _ = write!(out, "s.region-{}.device.{n:012}", n % 7);
     })?;
     meter.done(&server, subjects, Some(&latency))
@@ -311,24 +396,14 @@ pub fn subjects(program: &Path, mode: Mode, subjects: u64) -> Result<Sample> {
 
 /// Fill, kill -9, restart: the seconds are the result.
 pub fn crash(program: &Path, mode: Mode, messages: u64, subjects: u64) -> Result<Sample> {
-    let mut server = Server::start(program, mode, &Setup::jetstream())?;
-    let mut c = Client::connect(&server.access)?;
-    stream(&mut c, "S", "s.>", "file", "")?;
-    fill(&server.access, messages, subjects)?;
-    drop(c);
+    let mut server = FILE.start(program, mode)?;
+    let access = one_stream(&server, FILE, "")?;
+    fill(&access, messages, subjects)?;
     let took = server.crash_and_restart()?;
     let mut c = Client::connect(&server.access)?;
     // Serving means the stream answers, not only that the port is open.
     let start = Instant::now();
-    let info = loop {
-        match c.api("$JS.API.STREAM.INFO.S", "") {
-            Ok(info) => break info,
-            Err(_) if start.elapsed().as_secs() < 60 => {
-                thread::sleep(std::time::Duration::from_millis(5));
-            }
-            Err(e) => return Err(e),
-        }
-    };
+    let info = until(|| c.api("$JS.API.STREAM.INFO.S", ""))?;
     let seconds = (took + start.elapsed()).as_secs_f64();
     let stored = info["state"]["messages"].as_u64().unwrap_or(0);
     ensure!(stored == messages, "{stored} of {messages} acknowledged messages are there");

@@ -1,12 +1,16 @@
 //! The benchmark: drives Gust and the reference nats-server in turns, on this
 //! machine, and reports ratios (`benches/README.md`).
 
+mod cli;
 mod client;
 mod cluster;
 mod core;
+mod disk;
+mod instructions;
 mod jetstream;
 mod measure;
 mod peers;
+mod replicas;
 mod report;
 mod scenario;
 mod security;
@@ -27,6 +31,7 @@ struct Args {
     modes: Vec<server::Mode>,
     json: Option<PathBuf>,
     markdown: Option<PathBuf>,
+    instructions: bool,
 }
 
 const USAGE: &str = "gust-bench [options]
@@ -35,10 +40,12 @@ const USAGE: &str = "gust-bench [options]
                      benches/install-reference.sh installs it)
   --rounds N         alternating rounds per scenario, medians are reported (default 3)
   --scale F          multiply message counts (default 1.0)
-  --only A,B         scenarios whose name contains A or B
+  --only A,B         scenarios whose name begins with A or B; A$ is that very name
   --always           also run nats-server with sync_interval: always
   --json FILE        write results as JSON
   --markdown FILE    write results as a Markdown table
+  --instructions     count instructions of the hot paths with valgrind instead, and
+                     fail if one is over its budget
   --list             list the scenarios
 ";
 
@@ -53,6 +60,7 @@ fn parse() -> Result<Args> {
         modes: vec![server::Mode::Gust, server::Mode::Reference],
         json: None,
         markdown: None,
+        instructions: false,
     };
     let mut p = lexopt::Parser::from_env();
     while let Some(arg) = p.next()? {
@@ -67,6 +75,7 @@ fn parse() -> Result<Args> {
             Long("always") => args.modes.push(server::Mode::ReferenceAlways),
             Long("json") => args.json = Some(p.value()?.into()),
             Long("markdown") => args.markdown = Some(p.value()?.into()),
+            Long("instructions") => args.instructions = true,
             Long("list") => {
                 for s in SCENARIOS {
                     report::line(&format!("{:<28} {}", s.name, s.about));
@@ -85,14 +94,15 @@ fn parse() -> Result<Args> {
 
 fn main() -> Result<()> {
     let args = parse()?;
-    let chosen: Vec<_> = SCENARIOS
-        .iter()
-        .filter(|s| args.only.is_empty() || args.only.iter().any(|o| s.name.contains(o.as_str())))
-        .collect();
+    if args.instructions {
+        return instructions::check(&args.gust);
+    }
+    let is_chosen = |name| args.only.iter().any(|only| format!("{name}$").starts_with(only));
+    let chosen: Vec<_> =
+        SCENARIOS.iter().filter(|s| args.only.is_empty() || is_chosen(s.name)).collect();
     if chosen.is_empty() {
         bail!("no scenario is called like that; --list shows them");
     }
-    let scale = Scale(args.scale);
     let mut results = Vec::new();
     let total = chosen.len() * args.rounds;
     let mut done = 0;
@@ -105,6 +115,9 @@ fn main() -> Result<()> {
                 report::progress(done, total, &format!("{} {mode} #{}", scenario.name, round + 1));
                 let program =
                     if *mode == server::Mode::Gust { &args.gust } else { &args.reference };
+                // With a sync for each message the whole count would take minutes.
+                let share = if *mode == server::Mode::ReferenceAlways { 0.1 } else { 1.0 };
+                let scale = Scale(args.scale * share);
                 let sample = (scenario.run)(program, *mode, scale)
                     .with_context(|| format!("{} on {mode}", scenario.name))?;
                 results.push((scenario.name, *mode, sample));

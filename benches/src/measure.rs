@@ -26,6 +26,8 @@ pub struct Sample {
     pub per_peer: Option<f64>,
     /// Seconds, for scenarios that measure a duration instead of a rate.
     pub seconds: Option<f64>,
+    /// What else was measured, in words.
+    pub note: String,
 }
 
 /// Measures from its making to [`Meter::done`].
@@ -58,8 +60,7 @@ impl Meter {
             p50_us: at(0.5),
             p99_us: at(0.99),
             p999_us: at(0.999),
-            per_peer: None,
-            seconds: None,
+            ..Sample::default()
         })
     }
 }

@@ -102,6 +102,11 @@ impl Summary {
                 rss(n)
             );
         }
+        for r in &self.scenarios {
+            for (server, sample) in r.servers.iter().filter(|(_, s)| !s.note.is_empty()) {
+                let _ = write!(out, "\n- `{}`, {server}: {}", r.name, sample.note);
+            }
+        }
         out
     }
 

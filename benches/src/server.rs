@@ -3,6 +3,7 @@
 
 use crate::client::{Access, Client};
 use anyhow::{Context, Result, bail};
+use rustix::process::{Pid, Signal, kill_process};
 use std::fmt;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -39,10 +40,10 @@ pub struct Server {
     program: PathBuf,
     mode: Mode,
     setup: Setup,
-    /// Where other servers connect, if it is part of a cluster,
-    route: u16,
-    /// and where it connects to others.
-    known: Vec<u16>,
+    /// Its place in `routes`.
+    number: usize,
+    /// The route ports of the servers of its cluster.
+    routes: Vec<u16>,
     /// The rest of its cluster.
     others: Vec<Server>,
 }
@@ -64,6 +65,8 @@ pub struct Setup {
     pub first: &'static [u8],
     /// Further servers that are one cluster with it.
     pub others: usize,
+    /// A command that runs the server, such as a profiler.
+    pub under: &'static [&'static str],
 }
 
 impl Setup {
@@ -92,9 +95,10 @@ impl Server {
     /// `target/bench`, so that both stores are on the same disk. The rest of a cluster
     /// joins it one by one.
     pub fn start(program: &Path, mode: Mode, setup: &Setup) -> Result<Server> {
-        let mut first = Self::start_one(program, mode, setup, &[])?;
-        for _ in 0..setup.others {
-            first.join()?;
+        let routes: Vec<u16> = (0..=setup.others).map(|_| free_port()).collect::<Result<_>>()?;
+        let mut first = Self::start_one(program, mode, setup, 0, &routes)?;
+        for number in 1..routes.len() {
+            first.others.push(Self::start_one(program, mode, setup, number, &routes)?);
         }
         first.settle()?;
         Ok(first)
@@ -103,8 +107,9 @@ impl Server {
     /// Starts one more server of its cluster, with routes to those that are there. Returns
     /// where its clients connect, which may be before it has heard of the others.
     pub fn join(&mut self) -> Result<&Access> {
-        let known: Vec<_> = std::iter::once(&*self).chain(&self.others).map(|s| s.route).collect();
-        let server = Self::start_one(&self.program, self.mode, &self.setup, &known)?;
+        let number = self.routes.len();
+        self.routes.push(free_port()?);
+        let server = Self::start_one(&self.program, self.mode, &self.setup, number, &self.routes)?;
         self.others.push(server);
         Ok(&self.others[self.others.len() - 1].access)
     }
@@ -128,12 +133,15 @@ impl Server {
         Ok(())
     }
 
-    /// Starts a server with routes to the ports `known`.
-    fn start_one(program: &Path, mode: Mode, setup: &Setup, known: &[u16]) -> Result<Server> {
-        let base = PathBuf::from(
-            std::env::var("GUST_BENCH_DIR").unwrap_or_else(|_| "target/bench".into()),
-        );
-        let dir = base.join(format!("{}-{}-{}", std::process::id(), mode as u8, known.len()));
+    /// Starts the server that has the place `number` among `routes`.
+    fn start_one(
+        program: &Path,
+        mode: Mode,
+        setup: &Setup,
+        number: usize,
+        routes: &[u16],
+    ) -> Result<Server> {
+        let dir = base().join(format!("{}-{}-{number}", std::process::id(), mode as u8));
         let _ = std::fs::remove_dir_all(&dir);
         std::fs::create_dir_all(&dir)?;
         let mut server = Server {
@@ -143,8 +151,8 @@ impl Server {
             program: program.to_owned(),
             mode,
             setup: setup.clone(),
-            route: free_port()?,
-            known: known.to_vec(),
+            number,
+            routes: routes.to_vec(),
             others: Vec::new(),
         };
         server.child.wait()?;
@@ -156,7 +164,7 @@ impl Server {
     }
 
     /// Starts the process and waits until it takes clients.
-    fn launch(&mut self) -> Result<()> {
+    pub fn launch(&mut self) -> Result<()> {
         let port = free_port()?;
         let store = std::path::absolute(self.dir.join("store"))?;
         let config = self.dir.join("server.conf");
@@ -164,11 +172,11 @@ impl Server {
         text.push_str(&self.setup.config);
         if self.setup.others > 0 {
             let routes: Vec<_> =
-                self.known.iter().map(|p| format!("nats://127.0.0.1:{p}")).collect();
+                self.routes.iter().map(|p| format!("nats://127.0.0.1:{p}")).collect();
             text.push_str(&format!(
                 "server_name: n{}\ncluster {{ name: bench, listen: 127.0.0.1:{}, routes: [{}] }}\n",
-                routes.len(),
-                self.route,
+                self.number,
+                self.routes[self.number],
                 routes.join(", ")
             ));
         }
@@ -186,7 +194,9 @@ impl Server {
         }
         std::fs::write(&config, text)?;
         let log = std::fs::File::create(self.dir.join("log"))?;
-        self.child = Command::new(&self.program)
+        let mut words = self.setup.under.iter().map(Path::new).chain([&*self.program]);
+        self.child = Command::new(words.next().unwrap_or(&self.program))
+            .args(words)
             .arg("-c")
             .arg(&config)
             .stdin(Stdio::null())
@@ -209,10 +219,31 @@ impl Server {
         Ok(())
     }
 
-    /// kill -9, start again; returns the time until it serves clients again.
-    pub fn crash_and_restart(&mut self) -> Result<Duration> {
+    /// The server of its cluster that is called `n<number>`.
+    pub fn member(&mut self, number: u64) -> &mut Server {
+        match number.checked_sub(1) {
+            Some(n) => &mut self.others[n as usize],
+            None => self,
+        }
+    }
+
+    /// kill -9.
+    pub fn kill(&mut self) -> Result<()> {
         self.child.kill()?;
         self.child.wait()?;
+        Ok(())
+    }
+
+    /// Stops it in good order; returns its log.
+    pub fn stop(mut self) -> Result<String> {
+        kill_process(Pid::from_child(&self.child), Signal::TERM)?;
+        self.child.wait()?;
+        Ok(std::fs::read_to_string(self.dir.join("log"))?)
+    }
+
+    /// kill -9, start again; returns the time until it serves clients again.
+    pub fn crash_and_restart(&mut self) -> Result<Duration> {
+        self.kill()?;
         let start = Instant::now();
         self.launch()?;
         Ok(start.elapsed())
@@ -241,6 +272,11 @@ impl Server {
             rss: (field(21) as u64) * rustix::param::page_size() as u64,
         })
     }
+}
+
+/// Where stores are made: `GUST_BENCH_DIR`, or `target/bench`.
+pub fn base() -> PathBuf {
+    std::env::var_os("GUST_BENCH_DIR").map_or_else(|| "target/bench".into(), PathBuf::from)
 }
 
 fn free_port() -> Result<u16> {
