@@ -87,15 +87,24 @@ pub fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
 }
 
 /// Whether this answer to a publish says that the message is stored.
-pub fn is_stored(answer: &[u8]) -> bool {
+fn is_stored(answer: &[u8]) -> bool {
     answer.starts_with(br#"{"stream""#)
 }
 
-/// Creates stream `S` on `s.>`; returns where its leader takes clients. Elsewhere the result
+/// Publishes until a message is acknowledged.
+pub fn store_one(c: &mut Client, subject: &str) -> Result<()> {
+    until(|| {
+        ensure!(is_stored(&c.request(subject, "x")?), "no stream takes {subject}");
+        Ok(())
+    })
+}
+
+/// Creates stream `S` on `s.>` with one message; returns where its leader takes clients. Elsewhere the result
 /// would depend on who happened to win the election.
 pub fn one_stream(server: &Server, store: Store, more: &str) -> Result<Access> {
     let mut c = Client::connect(&server.access)?;
     store.stream(&mut c, "S", "s.>", more)?;
+    store_one(&mut c, "s.first")?;
     server.settle()?;
     Ok(server.access_of(leader(&mut c, "S")?).clone())
 }
@@ -169,6 +178,8 @@ pub fn publish(
     for i in 0..streams {
         store.stream(&mut c, &format!("S{i}"), &format!("s.{i}"), "")?;
     }
+    // Streams in use are measured; what the first message costs shows `js-first-message`.
+    (0..streams).try_for_each(|i| store_one(&mut c, &format!("s.{i}")))?;
     server.settle()?;
     // The first connection is at the leader, the others take turns with the servers.
     let first = leader(&mut c, "S0")?;
@@ -195,9 +206,9 @@ pub fn publish(
     let info = c.api("$JS.API.STREAM.INFO.S0", "")?;
     let stored = info["state"]["messages"].as_u64().unwrap_or(0);
     ensure!(
-        streams > 1 || stored == each * connections,
+        streams > 1 || stored == each * connections + 1,
         "{stored} messages are stored, {} were acknowledged",
-        each * connections
+        each * connections + 1
     );
     Ok(sample)
 }
@@ -214,6 +225,22 @@ pub fn create(program: &Path, mode: Mode, streams: u64) -> Result<Sample> {
     let per_peer = sample.rss.saturating_sub(before) as f64 / (each * 4) as f64;
     let note = format!("{:.0} created per second", sample.rate);
     Ok(Sample { per_peer: Some(per_peer), note, ..sample })
+}
+
+/// Creates `streams` file streams and stores one message in each, 16 at a time.
+pub fn first_message(program: &Path, mode: Mode, streams: u64) -> Result<Sample> {
+    let server = FILE.start(program, mode)?;
+    let each = streams.div_ceil(16);
+    let meter = Meter::start(&server)?;
+    parallel(16, |id| {
+        let mut c = Client::connect(&server.access)?;
+        for name in (0..each).map(|n| format!("S{id}-{n}")) {
+            FILE.stream(&mut c, &name, &name, "")?;
+            store_one(&mut c, &name)?;
+        }
+        Ok(histogram())
+    })?;
+    meter.done(&server, each * 16, None)
 }
 
 fn create_some(access: &Access, id: u64, streams: u64) -> Result<Histogram<u64>> {
@@ -406,6 +433,7 @@ pub fn crash(program: &Path, mode: Mode, messages: u64, subjects: u64) -> Result
     let info = until(|| c.api("$JS.API.STREAM.INFO.S", ""))?;
     let seconds = (took + start.elapsed()).as_secs_f64();
     let stored = info["state"]["messages"].as_u64().unwrap_or(0);
+    let messages = messages + 1;
     ensure!(stored == messages, "{stored} of {messages} acknowledged messages are there");
     let cost = server.cost()?;
     Ok(Sample {

@@ -1,7 +1,7 @@
 //! Scenarios that only streams with replicas have.
 
 use crate::client::{Access, Client};
-use crate::jetstream::{R3, durable, is_stored, leader, one_stream, parallel, pump, until};
+use crate::jetstream::{R3, durable, leader, one_stream, parallel, pump, store_one, until};
 use crate::measure::{Meter, Sample, histogram};
 use crate::server::Mode;
 use anyhow::{Result, ensure};
@@ -50,10 +50,7 @@ pub fn failover(program: &Path, mode: Mode) -> Result<Sample> {
     c.socket.tcp().set_read_timeout(Some(Duration::from_millis(20)))?;
     let start = Instant::now();
     server.member(leader).kill()?;
-    until(|| {
-        ensure!(is_stored(&c.request("s.a", "x")?), "the stream takes no messages");
-        Ok(())
-    })?;
+    store_one(&mut c, "s.a")?;
     let seconds = start.elapsed().as_secs_f64();
     Ok(Sample { rate: 1.0 / seconds, seconds: Some(seconds), ..Sample::default() })
 }

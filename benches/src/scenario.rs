@@ -89,6 +89,7 @@ scenarios! {
     "js-file-128-aes" true "as js-file-128-1000, encrypted with AES" => |p, m, s| jetstream::publish(p, m, AES, 4, 1000, 128, 1, s.of(1_000_000));
     "js-file-1k-aes" true "as js-file-1k-1000, encrypted with AES" => |p, m, s| jetstream::publish(p, m, AES, 4, 1000, 1024, 1, s.of(400_000));
     "js-create" true "10,000 file streams are created and stay empty; memory is that of one" => |p, m, s| jetstream::create(p, m, s.of(10_000));
+    "js-first-message" true "1,000 file streams are created and get one message each" => |p, m, s| jetstream::first_message(p, m, s.of(1_000));
     "js-file-sync-1" true "file, 128 B, 1 synchronous publisher" => |p, m, s| jetstream::publish(p, m, FILE, 1, 1, 128, 1, s.of(30_000));
     "js-file-sync-16" true "file, 128 B, 16 synchronous publishers" => |p, m, s| jetstream::publish(p, m, FILE, 16, 16, 128, 1, s.of(100_000));
     "js-file-sync-64" true "file, 128 B, 64 synchronous publishers" => |p, m, s| jetstream::publish(p, m, FILE, 64, 64, 128, 1, s.of(200_000));

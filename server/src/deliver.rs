@@ -24,6 +24,10 @@ use gust_wire::headers::Headers;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+/// Up to this size the parts of a message share one allocation. Whoever keeps one part keeps
+/// them all, so it is small.
+const JOINED: usize = 384;
+
 /// A message on its way. Slices may point into `owner`; then large payloads are
 /// shared instead of copied.
 #[derive(Clone, Copy)]
@@ -110,12 +114,15 @@ impl<'a> Message<'a> {
 
     /// The same message with buffers of its own.
     pub fn to_owned_message(&self) -> OwnedMessage {
-        OwnedMessage {
-            subject: self.own(self.subject),
-            reply: self.own(self.reply),
-            headers: self.own(self.headers),
-            payload: self.own(self.payload),
-        }
+        let parts = [self.subject, self.reply, self.headers, self.payload];
+        let size = parts.iter().map(|part| part.len()).sum::<usize>();
+        let [subject, reply, headers, payload] = if size <= JOINED {
+            let mut all = Bytes::from(parts.concat());
+            parts.map(|part| all.split_to(part.len()))
+        } else {
+            parts.map(|part| self.own(part))
+        };
+        OwnedMessage { subject, reply, headers, payload }
     }
 
     /// A part of it with a buffer of its own.
@@ -246,6 +253,14 @@ pub fn is_request(m: &Message<'_>, origin: Origin<'_>) -> bool {
         Origin::Peer { is_request, .. } => is_request,
     };
     asks && !m.via.is_some_and(Via::is_answer)
+}
+
+/// Acks, inbox replies and gets by key mostly use each subject once: caching them would only
+/// push out what is worth keeping.
+#[inline]
+pub fn used_once(subject: &[u8]) -> bool {
+    let prefixes = [&b"_INBOX."[..], b"$JS.ACK.", b"_R_.", b"$JS.API.DIRECT.GET."];
+    matches!(subject.first(), Some(b'_' | b'$')) && prefixes.iter().any(|p| subject.starts_with(p))
 }
 
 /// Whether a message's schedule publishes where its sender may not.
@@ -488,18 +503,10 @@ impl Shard {
             crate::jetstream::api::refuse(self, account, m.reply, &why);
             return true;
         }
-        self.mail(
-            shard,
-            Mail::Stream(StreamMail {
-                group,
-                call: call.clone(),
-                subject: m.own(m.subject),
-                reply: m.own(m.reply),
-                headers: m.own(m.headers),
-                payload: m.own(m.payload),
-                telling: None,
-            }),
-        );
+        let OwnedMessage { subject, reply, headers, payload } = m.to_owned_message();
+        let call = call.clone();
+        let mail = StreamMail { group, call, subject, reply, headers, payload, telling: None };
+        self.mail(shard, Mail::Stream(mail));
         true
     }
 
@@ -532,27 +539,35 @@ impl Shard {
         m: &Message<'_>,
         queue: &[u8],
     ) -> Delivered {
-        let mut found = self.scratch.take();
-        account.interest.read().matches(to, &mut found);
         let m = Message { to, ..*m };
-        let sum = self.deliver(account, &found, &m, Origin::Server, queue);
-        found.clear();
-        self.scratch.replace(found);
-        sum
+        self.with_matches(account, to, |found| {
+            self.deliver(account, found, &m, Origin::Server, queue)
+        })
     }
 
-    /// Publishes a message that crossed into `account`.
+    /// Publishes a message that crossed into `account`, or whose subject is [used once](used_once).
     pub fn forward(
         &self,
         account: &Arc<AccountState>,
         m: &Message<'_>,
         origin: Origin<'_>,
     ) -> Delivered {
+        self.with_matches(account, m.to, |found| self.deliver(account, found, m, origin, b""))
+    }
+
+    /// Runs `f` with the receivers of `subject`, looked up without a cache.
+    #[inline]
+    pub fn with_matches<T>(
+        &self,
+        account: &AccountState,
+        subject: &[u8],
+        f: impl FnOnce(&MatchResult<Arc<Subscription>>) -> T,
+    ) -> T {
         let mut found = self.scratch.take();
-        account.interest.read().matches(m.to, &mut found);
-        let sum = self.deliver(account, &found, m, origin, b"");
+        account.interest.read().matches(subject, &mut found);
+        let result = f(&found);
         found.clear();
         self.scratch.replace(found);
-        sum
+        result
     }
 }

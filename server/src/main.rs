@@ -10,6 +10,9 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    // The allocator spreads its size classes over huge pages, each resident as a whole: 70 MiB
+    // instead of 29 under a load of small messages, at the same speed.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let mut args = std::env::args();
     let argv0 = args.next().unwrap_or_default();
     let program = std::path::Path::new(&argv0)

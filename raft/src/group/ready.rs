@@ -5,7 +5,7 @@ use super::Group;
 use crate::write::{Committed, EntryKind, LogWrite, Ticket};
 use gust_storage::wal::Replica;
 use raft::ProgressState;
-use raft_proto::eraftpb::{Entry, Message};
+use raft_proto::eraftpb::{Entry, Message, MessageType};
 
 /// Bytes of applied entries that are kept for members which do not have them yet. Who is
 /// further behind gets an [offer](crate::Offer).
@@ -136,7 +136,7 @@ impl Group {
                 self.last_write = number;
             }
             // A leader's messages leave while it writes, all others after it.
-            self.messages.append(&mut ready.take_messages());
+            ready.take_messages().into_iter().for_each(|m| self.post(m));
             let need = self.last_write;
             self.held.extend(ready.take_persisted_messages().into_iter().map(|m| (need, m)));
             self.held.drain(..self.held.len().saturating_sub(MAX_HELD));
@@ -154,7 +154,15 @@ impl Group {
         while let Some((need, _)) = self.held.front()
             && *need <= self.durable
         {
-            self.messages.extend(self.held.pop_front().map(|(_, m)| m));
+            self.held.pop_front().into_iter().for_each(|(_, m)| self.post(m));
+        }
+    }
+
+    /// Queues a message, in place of the last one to that peer if it says all that one does.
+    fn post(&mut self, message: Message) {
+        match self.messages.iter_mut().rfind(|m| m.to == message.to) {
+            Some(last) if supersedes(&message, last) => *last = message,
+            _ => self.messages.push(message),
         }
     }
 
@@ -204,4 +212,16 @@ impl Group {
             self.uncommitted = 0;
         }
     }
+}
+
+/// Whether `old` need not be sent if `new` is: raft announces each commit by an append without
+/// entries, and answers each append. To raft the old one is merely lost.
+fn supersedes(new: &Message, old: &Message) -> bool {
+    let is_alike = (new.msg_type, new.term) == (old.msg_type, old.term);
+    is_alike
+        && match old.msg_type() {
+            MessageType::MsgAppend => old.entries.is_empty() && old.index == new.index,
+            MessageType::MsgAppendResponse => !old.reject && !new.reject && old.index <= new.index,
+            _ => false,
+        }
 }

@@ -21,14 +21,15 @@ impl Session {
     /// stopped before the end, if it did.
     pub fn process(&mut self, chunk: &Bytes) -> (usize, Option<Stop>) {
         let mut used = 0;
-        let enough = room::work(&self.shard.stats) + room::ENOUGH;
+        let enough = room::work(&self.shard.stats) + self.shard.pace.enough();
         while used < chunk.len() {
             let limits = Limits {
                 max_control_line: self.shard.server.options.load().limits.max_control_line as usize,
                 max_payload: self.max_payload,
                 headers: self.client.headers.load(Relaxed),
             };
-            // One look at the options covers the run of publishes that follows.
+            let mut account = self.account.clone();
+            // One look at options and account covers the run of publishes that follows.
             loop {
                 if used >= chunk.len() {
                     return (used, None);
@@ -50,24 +51,24 @@ impl Session {
                 if protocol_log::is_on() {
                     protocol_log::received(&self.shard.server, &self.client, &op);
                 }
-                let account = match &self.account {
-                    Some(a) => a.clone(),
-                    None => {
-                        if let Some(stop) = self.before_login(&op) {
-                            return (used, Some(stop));
-                        }
-                        break;
+                if account.is_none() {
+                    account.clone_from(&self.account);
+                }
+                let Some(account) = &account else {
+                    if let Some(stop) = self.before_login(&op) {
+                        return (used, Some(stop));
                     }
+                    break;
                 };
                 match op {
                     ClientOp::Pub(p) => {
-                        self.publish(&p, chunk, &account);
+                        self.publish(&p, chunk, account);
                         if used < chunk.len() && room::work(&self.shard.stats) >= enough {
                             return (used, Some(Stop::Enough));
                         }
                     }
                     other => {
-                        if let Some(stop) = self.control(&other, &account) {
+                        if let Some(stop) = self.control(&other, account) {
                             return (used, Some(stop));
                         }
                         if used < chunk.len() && room::work(&self.shard.stats) >= enough {

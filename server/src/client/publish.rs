@@ -4,7 +4,7 @@ use super::session::Session;
 use crate::account::AccountState;
 use crate::client::Client;
 use crate::clock;
-use crate::deliver::{Message, Origin};
+use crate::deliver::{Message, Origin, used_once};
 use crate::jetstream::api::rights;
 use crate::stats::add;
 use crate::subscription::Take;
@@ -134,22 +134,14 @@ impl Session {
             streamed: self.streaming && op.reply.is_empty() && !once,
             asks: false,
         };
-        let origin_client = self.client.clone();
-        let origin = Origin::Client(&origin_client);
+        let origin = Origin::Client(&self.client);
         let done = if once {
-            let mut found = self.shard.scratch.take();
-            account.interest.read().matches(subject, &mut found);
-            let r = self.shard.deliver(account, &found, &message, origin, b"");
-            found.clear();
-            self.shard.scratch.replace(found);
-            r
+            self.shard.forward(account, &message, origin)
         } else {
             let found = self.cache.lookup(&account.interest, subject);
             self.shard.deliver(account, found, &message, origin, b"")
         };
-        if done.fullest > self.shard.server.stall_at() {
-            self.stall = true;
-        }
+        self.fullest = self.fullest.max(done.fullest);
         if done.receivers == 0 && self.no_responders && !op.reply.is_empty() {
             self.no_responder(subject, op.reply, account);
         }
@@ -250,10 +242,4 @@ impl Session {
         found.clear();
         self.shard.scratch.replace(found);
     }
-}
-
-/// Acks and inbox replies use each subject once: caching them would only push out
-/// what is worth keeping.
-fn used_once(subject: &[u8]) -> bool {
-    [&b"_INBOX."[..], b"$JS.ACK.", b"_R_."].iter().any(|p| subject.starts_with(p))
 }

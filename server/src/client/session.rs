@@ -90,8 +90,9 @@ pub struct Session {
     pub info_sent: bool,
     /// It was told to move to another server.
     pub told_to_leave: bool,
-    /// Publishing must pause: a receiver's queue is nearly full.
-    pub stall: bool,
+    /// Most bytes that waited for a receiver of what the last read brought. Publishing pauses
+    /// when that queue is nearly full.
+    pub fullest: usize,
     /// What is processed came in a read that left more behind.
     pub streaming: bool,
     /// The reading half.
@@ -192,7 +193,7 @@ pub fn open(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) -> Session {
         certificate,
         info_sent: false,
         told_to_leave: false,
-        stall: false,
+        fullest: 0,
         streaming: false,
         inbound,
         partial: BytesMut::new(),
@@ -255,8 +256,7 @@ impl Session {
             r = self.inbound.readable() => r.map_err(|_| CloseReason::ReadError)?,
         }
         let full = self.read().await?;
-        if self.stall {
-            self.stall = false;
+        if std::mem::take(&mut self.fullest) > self.shard.server.stall_at() {
             client.stalls.fetch_add(1, Relaxed);
             crate::stats::add(&self.shard.stats.stalled_clients, 1);
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -304,9 +304,10 @@ impl Session {
         self.need = 0;
         self.streaming = read.more;
         let bytes = chunk.len();
+        self.shard.pace.read(bytes);
         let work = self.consume(chunk).await?;
         if !own {
-            self.room.learn(bytes, work);
+            self.room.learn(bytes, work, self.shard.pace.budget());
         }
         *self.client.matches.lock() = self.cache.stats();
         if read.ended { Err(CloseReason::ClientClosed) } else { Ok(read.more) }

@@ -11,6 +11,7 @@ use crate::clock;
 use crate::health::{Cause, Kind, Reason};
 use crate::route::peer::Peer;
 use crate::server::Server;
+use crate::shard::Shard;
 use arc_swap::ArcSwap;
 use bytes::BytesMut;
 use gust_cluster::forward::{Call, Forward};
@@ -120,21 +121,21 @@ impl Cluster {
     }
 
     /// Sends a message to the replica `to` of a group. False: there is no way.
-    pub fn send(&self, to: u64, group: u64, message: &Message) -> bool {
+    pub fn send(&self, shard: &Shard, to: u64, group: u64, message: &Message) -> bool {
         let Some(peer) = self.peer(to) else { return false };
         let mut bytes = BytesMut::new();
         codec::encode(message, &mut bytes);
-        // One connection carries all of a group's log: what overtakes is refused there, and
+        // One connection carries the logs of a shard: what overtakes is refused there, and
         // sent again. What keeps a leader in office does not wait behind it.
         let links = peer.traffic();
         let is_log =
             matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
-        let log = links.get(group as usize % links.len().max(1)).filter(|_| is_log);
+        let log = links.get(shard.id % links.len().max(1)).filter(|_| is_log);
         let link = log.unwrap_or(&peer.control);
         // What does not fit is sent again as well.
         let fits = log.is_none() || !link.is_full();
-        if fits {
-            link.say(|out| put_messages(out, &[(group, &bytes)], b""));
+        if fits && link.queue(|out| put_messages(out, &[(group, &bytes)], b"")) {
+            shard.touch(link.clone());
         }
         fits
     }
@@ -202,7 +203,12 @@ pub fn welcome(server: &Server, js: &JetStream, to: &assets::Server) {
 }
 
 /// What the replicas of the server `peer` say.
-pub fn take_messages(server: &Server, peer: &Peer, body: &[u8]) -> Option<()> {
+pub fn take_messages(
+    server: &Server,
+    peer: &Peer,
+    body: &[u8],
+    batch: &mut shell::RaftBatch,
+) -> Option<()> {
     for (group, message) in Messages::read(body)? {
         let message = codec::decode(bytes::Bytes::copy_from_slice(message)).ok()?;
         if group == META_GROUP
@@ -213,7 +219,7 @@ pub fn take_messages(server: &Server, peer: &Peer, body: &[u8]) -> Option<()> {
         {
             cluster.heard(News::Speaks(node, message.from));
         }
-        shell::send(server, shell::shard_of(server, group), Input::Raft(group, message));
+        batch.add(server, group, message);
     }
     Some(())
 }

@@ -5,14 +5,14 @@ use super::cluster::{self, Cluster};
 use super::{JetStream, copy, elections, origin, recovery};
 use crate::account::AccountState;
 use crate::clock;
-use crate::deliver::Message;
+use crate::deliver::{Message, Origin};
 use crate::health::Cause;
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::shard::mailbox::Mail;
 use crate::subscription::Target;
 use gust_jetstream::config::taker::Taker;
-use gust_jetstream::effect::{Effect, Interest, Outgoing};
+use gust_jetstream::effect::{Effect, Interest};
 use gust_jetstream::registry::{AssetChange, count_of, server_of};
 use gust_jetstream::stream::Facts;
 use gust_node::assets::META_GROUP;
@@ -21,7 +21,7 @@ use gust_node::io::{Account, Around, Effects, Output, Outputs, Submission, Told}
 use gust_node::store::remove_deleted;
 use gust_node::{Room, StreamCall, StreamMail, Unused};
 use gust_raft::Ticket;
-use gust_raft::eraftpb::MessageType;
+use gust_raft::eraftpb::{self, MessageType};
 use gust_storage::wal::Lsn;
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -125,6 +125,28 @@ impl Around<AccountState> for Shard {
 /// Gives something to the streams of a shard, from anywhere.
 pub fn send(server: &Server, shard: usize, input: Input<AccountState>) {
     server.shard(shard).send_one(Mail::Call(Box::new(move |s| s.input(input))));
+}
+
+/// Raft messages that came together, by shard. They go there as one piece of mail, so that
+/// their entries share a turn and a sync.
+#[derive(Default)]
+pub struct RaftBatch(Vec<Vec<(u64, eraftpb::Message)>>);
+
+impl RaftBatch {
+    /// Adds a message for `group`.
+    pub fn add(&mut self, server: &Server, group: u64, message: eraftpb::Message) {
+        self.0.resize_with(server.shard_count(), Vec::new);
+        self.0[shard_of(server, group)].push((group, message));
+    }
+
+    /// Hands all of them to their shards.
+    pub fn send(&mut self, server: &Server) {
+        for (shard, messages) in self.0.iter_mut().enumerate().filter(|(_, m)| !m.is_empty()) {
+            let messages = std::mem::take(messages).into_iter();
+            let take = |s: &Shard| messages.for_each(|(group, m)| s.input(Input::Raft(group, m)));
+            server.shard(shard).send_one(Mail::Call(Box::new(take)));
+        }
+    }
 }
 
 /// Shard that owns a group: streams made one after the other go to one each.
@@ -337,7 +359,7 @@ impl Shard {
         match output {
             Output::Raft { to, group, message } => self.with_cluster(|c| {
                 // Who is offered a copy gets nothing else until it is said that this failed.
-                if !c.send(server_of(to), group, &message)
+                if !c.send(self, server_of(to), group, &message)
                     && message.msg_type() == MessageType::MsgSnapshot
                 {
                     send(server, shard_of(server, group), Input::NotReached(group, to));
@@ -400,34 +422,42 @@ impl Shard {
 
     fn execute_effects(&self, effects: Effects<AccountState>) {
         let Effects { account, group, mut list } = effects;
-        for effect in list.drain(..) {
-            match effect {
-                Effect::Publish(o) => send_out(self, &account, &o, false),
-                Effect::Request(o) => send_out(self, &account, &o, true),
+        // A run of deliveries to one subject needs one look-up.
+        let same_way = |a: &Effect, b: &Effect| matches!((a, b), (Effect::Publish(a), Effect::Publish(b)) if a.to == b.to);
+        for run in list.chunk_by(same_way) {
+            match &run[0] {
+                Effect::Publish(o) | Effect::Request(o) => send_out(self, &account, &o.to, run),
                 Effect::Advise { subject, payload } => {
-                    let m = Message::new(&subject, b"", b"", &payload);
-                    self.publish(&account, &subject, &m, b"");
+                    let m = Message::new(subject, b"", b"", payload);
+                    self.publish(&account, subject, &m, b"");
                 }
                 Effect::Subscribe { id, subject } => {
-                    self.streams.bindings.borrow_mut().listen(self, &account, group, id, &subject);
+                    self.streams.bindings.borrow_mut().listen(self, &account, group, *id, subject);
                 }
                 Effect::Unsubscribe { id } => {
-                    self.streams.bindings.borrow_mut().unlisten(self, &account, group, id);
+                    self.streams.bindings.borrow_mut().unlisten(self, &account, group, *id);
                 }
-                Effect::Origin { name, error } => origin::tell(self, group, &name, error),
+                Effect::Origin { name, error } => origin::tell(self, group, name, error.clone()),
                 // The stream has told it.
                 Effect::Traced { .. } => {}
             }
         }
+        list.clear();
         self.streams.outputs.borrow_mut().reuse(list);
     }
 }
 
-fn send_out(shard: &Shard, account: &Arc<AccountState>, o: &Outgoing, asks: bool) {
-    let subject = if o.subject.is_empty() { &o.to } else { &o.subject };
-    let mut m = Message::new(subject, &o.reply, &o.headers, &o.payload);
-    (m.owner, m.asks) = (Some(&o.payload), asks);
-    shard.publish(account, &o.to, &m, &o.queue);
+/// Delivers the messages of `run`, which all go `to` one subject.
+fn send_out(shard: &Shard, account: &Arc<AccountState>, to: &[u8], run: &[Effect]) {
+    shard.with_matches(account, to, |found| {
+        for effect in run {
+            let (Effect::Publish(o) | Effect::Request(o)) = effect else { continue };
+            let subject = if o.subject.is_empty() { to } else { &o.subject };
+            let mut m = Message::new(subject, &o.reply, &o.headers, &o.payload);
+            (m.to, m.owner, m.asks) = (to, Some(&o.payload), matches!(effect, Effect::Request(_)));
+            shard.deliver(account, found, &m, Origin::Server, &o.queue);
+        }
+    });
 }
 
 /// Runs `f` on a thread that serves no clients.

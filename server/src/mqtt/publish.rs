@@ -89,12 +89,12 @@ impl Connection<'_> {
         self.store_messages(&batch.messages).await?;
         self.save().await?;
         let shard = self.store.shard.clone();
-        let mut enough = room::work(&shard.stats) + room::ENOUGH;
+        let mut enough = room::work(&shard.stats) + shard.pace.enough();
         for (message, _) in &batch.messages {
             self.announce(message, message.qos);
             if room::work(&shard.stats) >= enough {
                 shard.others_first().await;
-                enough = room::work(&shard.stats) + room::ENOUGH;
+                enough = room::work(&shard.stats) + shard.pace.enough();
             }
         }
         if !batch.answers.is_empty() {
@@ -147,12 +147,12 @@ impl Connection<'_> {
 
     /// Gives a message to those who listen now: NATS clients, streams, subscriptions of QoS 0.
     fn announce(&mut self, m: &Published, qos: Qos) {
-        let Session { shard, client, cache, stall, .. } = &mut *self.session;
+        let Session { shard, client, cache, fullest, .. } = &mut *self.session;
         let subject = m.subject.as_bytes();
         let message = Message::new(subject, b"", streams::headers(qos), &m.payload);
         let message = Message { owner: Some(&m.payload), ..message };
         let found = cache.lookup(&self.account.interest, subject);
         let done = shard.deliver(&self.account, found, &message, Origin::Client(client), b"");
-        *stall |= done.fullest > shard.server.stall_at();
+        *fullest = done.fullest.max(*fullest);
     }
 }

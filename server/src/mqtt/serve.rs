@@ -117,7 +117,7 @@ impl Connection<'_> {
         if self.window.has_gap() {
             self.reset_consumer().await?;
         }
-        if std::mem::take(&mut self.session.stall) {
+        if std::mem::take(&mut self.session.fullest) > self.store.shard.server.stall_at() {
             self.session.client.stalls.fetch_add(1, Relaxed);
             stats::add(&self.store.shard.stats.stalled_clients, 1);
             sleep(STALL).await;

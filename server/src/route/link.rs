@@ -103,12 +103,24 @@ impl Link {
         }
     }
 
+    /// Queues frames. True: the caller has to see to a flush.
+    pub fn queue(&self, encode: impl FnOnce(&mut Vec<u8>)) -> bool {
+        let counted = |out: &mut Vec<u8>| {
+            let before = out.len();
+            encode(out);
+            self.pending.fetch_add(out.len() - before, Relaxed);
+        };
+        let pushed = self.out.push(counted);
+        if pushed == Pushed::Overflow {
+            self.wake.close(CloseReason::SlowConsumerPendingBytes);
+        }
+        matches!(pushed, Pushed::MustFlush | Pushed::MayHold)
+    }
+
     /// Queues frames that no shard is going to write.
     pub fn say(&self, encode: impl FnOnce(&mut Vec<u8>)) {
-        match self.out.push(encode) {
-            Pushed::MustFlush | Pushed::MayHold => self.wake.signal(WRITE),
-            Pushed::Overflow => self.wake.close(CloseReason::SlowConsumerPendingBytes),
-            Pushed::Queued | Pushed::Closed => {}
+        if self.queue(encode) {
+            self.wake.signal(WRITE);
         }
     }
 

@@ -7,7 +7,7 @@ use super::traffic::Traffic;
 use super::{news, traffic};
 use crate::clock;
 use crate::jetstream::cluster::{self, News};
-use crate::jetstream::copy;
+use crate::jetstream::{copy, shell};
 use crate::shard::{Shard, room};
 use crate::wake::CLOSE;
 use bytes::{Buf, Bytes, BytesMut};
@@ -50,6 +50,8 @@ struct Session {
     /// Where a compressed body is unpacked, and a part of a frame waits for its buffer.
     room: Vec<u8>,
     traffic: Traffic,
+    /// Raft messages of the read under way.
+    raft: shell::RaftBatch,
     pings: u32,
     next_ping: i64,
     /// When the last ping that was not answered left.
@@ -69,6 +71,7 @@ pub fn start(shard: &Rc<Shard>, peer: Arc<Peer>, link: Arc<Link>, inbound: Inbou
         inbound,
         buf,
         began: false,
+        raft: shell::RaftBatch::default(),
         need: 0,
         room: Vec::new(),
         pings: 0,
@@ -215,6 +218,7 @@ impl Session {
             return Ok(());
         }
         let chunk = self.buf.split().freeze();
+        self.shard.pace.read(chunk.len());
         let rest = self.consume(chunk, more).await?;
         self.room.clear();
         self.room.extend_from_slice(&rest);
@@ -230,6 +234,7 @@ impl Session {
     async fn consume(&mut self, mut chunk: Bytes, more: bool) -> Result<Bytes, CloseReason> {
         loop {
             let (used, enough) = self.process(&chunk, more)?;
+            self.raft.send(&self.shard.server);
             chunk.advance(used);
             if !enough {
                 return Ok(chunk);
@@ -242,7 +247,7 @@ impl Session {
     fn process(&mut self, chunk: &Bytes, more: bool) -> Result<(usize, bool), CloseReason> {
         let most = self.largest();
         let mut used = 0;
-        let enough = room::work(&self.shard.stats) + room::ENOUGH;
+        let enough = room::work(&self.shard.stats) + self.shard.pace.enough();
         self.need = 0;
         loop {
             let rest = chunk.get(used..).unwrap_or_default();
@@ -292,6 +297,10 @@ impl Session {
     ) -> Result<(), frame::FrameError> {
         let owner = frame.is_plain().then_some(chunk);
         let body = frame.body(unpacked)?;
+        if !matches!(frame.kind, Kind::Raft | Kind::Msg) {
+            // What else concerns a group must not overtake them.
+            self.raft.send(&self.shard.server);
+        }
         let done = match frame.kind {
             Kind::Ping => Beat::read(body).map(|beat| {
                 if self.link.out.push(|out| beat.put(Kind::Pong, out)) == Pushed::MustFlush {
@@ -309,7 +318,9 @@ impl Session {
             Kind::Interest => self.traffic.interest(&self.shard, body),
             Kind::Msg => self.traffic.message(&self.shard, body, owner, more),
             Kind::Forward => self.traffic.forward(&self.shard, body),
-            Kind::Raft => cluster::take_messages(&self.shard.server, &self.peer, body),
+            Kind::Raft => {
+                cluster::take_messages(&self.shard.server, &self.peer, body, &mut self.raft)
+            }
             Kind::Found => Found::read(body).map(|f| self.heard(|from| News::Found(from, f))),
             Kind::Join => {
                 frame::read_json::<Join>(body).map(|j| self.heard(|from| News::Join(from, j)))

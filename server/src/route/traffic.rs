@@ -4,7 +4,7 @@ use super::link::{Link, Way};
 use super::peer::Peer;
 use crate::account::AccountState;
 use crate::clock;
-use crate::deliver::{Message, Origin};
+use crate::deliver::{Message, Origin, used_once};
 use crate::jetstream::api::place;
 use crate::jetstream::shell;
 use crate::server::Server;
@@ -149,8 +149,14 @@ impl Traffic {
             is_request: msg.is_request,
             schedules_elsewhere: msg.schedules_elsewhere,
         };
-        let found = of.cache.lookup(&of.account.interest, msg.to);
-        shard.deliver_here(&of.account, found, &message, origin, msg.plain, queues);
+        let account = &of.account;
+        let deliver = |found: &_| {
+            shard.deliver_here(account, found, &message, origin, msg.plain, queues);
+        };
+        match used_once(msg.to) {
+            true => shard.with_matches(account, msg.to, deliver),
+            false => deliver(of.cache.lookup(&account.interest, msg.to)),
+        }
         if let Some(trace) = trace {
             trace.end();
         }

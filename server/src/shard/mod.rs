@@ -54,6 +54,8 @@ pub struct Shard {
     pub rng: Rng,
     /// Counters of this turn.
     pub stats: LocalStats,
+    /// How much a connection may do in one turn.
+    pub pace: room::Pace,
     /// Streams owned here.
     pub streams: Streams,
     /// JetStream API requests of the connections here.
@@ -84,6 +86,7 @@ impl Shard {
             streams: Streams::default(),
             api: Requests::default(),
             rng: Rng::new(),
+            pace: room::Pace::default(),
             stats: LocalStats::default(),
             scratch: RefCell::default(),
             handshakes: tokio::sync::Mutex::new(()),
@@ -166,9 +169,12 @@ impl Shard {
         // What this shard mailed to itself may follow from what others sent before, such as
         // a question to a stream from the stream itself: it comes behind.
         self.server.shard(self.id).take(inbox);
-        let own = std::mem::take(&mut self.outboxes.borrow_mut()[self.id]);
-        self.server.backlog.add(own.iter().map(Mail::size).sum());
-        inbox.extend(own);
+        {
+            let own = &mut self.outboxes.borrow_mut()[self.id];
+            self.server.backlog.add(own.iter().map(Mail::size).sum());
+            inbox.extend(own.drain(..));
+            own.shrink_to(4 * MAILS);
+        }
         let mut taken = 0;
         for _ in 0..inbox.len().min(MAILS) {
             let Some(mail) = inbox.pop_front() else { break };

@@ -27,7 +27,7 @@ use tokio::net::TcpStream;
 /// reference count and one more `iovec` entry.
 pub const SHARE_FROM: usize = 16 * 1024;
 /// Bytes that are worth a write of their own.
-const FILLS_A_WRITE: usize = 32 * 1024;
+const FILLS_A_WRITE: usize = 60 * 1024;
 /// `iovec` entries handed to one `writev`.
 const MAX_SLICES: usize = 64;
 /// A drained buffer up to this size is kept for the next messages; the owner's

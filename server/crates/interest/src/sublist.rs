@@ -5,7 +5,7 @@ use crate::remote::{Announced, Remote};
 use crate::result::MatchResult;
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use gust_subject::tokens::{ONE, REST};
+use gust_subject::tokens::{ONE, REST, SEP};
 use gust_subject::{Tokens, tokens};
 use hashbrown::HashMap;
 use smallvec::SmallVec;
@@ -300,12 +300,13 @@ impl<S> Sublist<S> {
     /// `literal`, until it returns true; whether it did. Empty tokens match
     /// nothing, `*` and `>` are names here (contract/core.md §1.6).
     fn any_match<'a>(&'a self, literal: &[u8], mut visit: impl FnMut(&'a Node<S>) -> bool) -> bool {
-        if tokens(literal).any(<[u8]>::is_empty) {
+        if has_empty_token(literal) {
             return false;
         }
-        let mut stack: SmallVec<[(u32, Tokens<'_>); 16]> = SmallVec::new();
-        stack.push((ROOT, tokens(literal)));
-        while let Some((at, mut it)) = stack.pop() {
+        // Only where both a name and `*` lead on is there something to come back to.
+        let mut later: SmallVec<[(u32, Tokens<'_>); 16]> = SmallVec::new();
+        let mut next = Some((ROOT, tokens(literal)));
+        while let Some((at, mut it)) = next.take().or_else(|| later.pop()) {
             let node = &self.nodes[at as usize];
             let Some(token) = it.next() else {
                 if visit(node) {
@@ -316,11 +317,11 @@ impl<S> Sublist<S> {
             if node.rest != NONE && visit(&self.nodes[node.rest as usize]) {
                 return true;
             }
-            if node.one != NONE {
-                stack.push((node.one, it.clone()));
-            }
-            if let Some(child) = node.named(token) {
-                stack.push((child, it));
+            next = (node.one != NONE).then(|| (node.one, it.clone()));
+            if let Some(child) = node.named(token)
+                && let Some(wild) = next.replace((child, it))
+            {
+                later.push(wild);
             }
         }
         false
@@ -364,6 +365,17 @@ impl<S: Clone> Sublist<S> {
             false
         });
     }
+}
+
+/// Whether a subject is empty, or has a dot at an end or next to another. Without an early
+/// exit, so that the compiler compares many bytes at once.
+#[inline]
+fn has_empty_token(subject: &[u8]) -> bool {
+    let (Some((first, rest)), Some(last)) = (subject.split_first(), subject.last()) else {
+        return true;
+    };
+    let at_an_end = *first == SEP || *last == SEP;
+    subject.iter().zip(rest).fold(at_an_end, |found, (a, b)| found | (*a == SEP) & (*b == SEP))
 }
 
 /// What one token of a subscription is.

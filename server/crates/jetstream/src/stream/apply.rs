@@ -98,7 +98,8 @@ impl Stream {
         while let Some(done) = lead.released() {
             match done {
                 Answer::PubAck { reply, seq } => {
-                    let payload = answer::pub_ack(&self.rules, seq, |_| {});
+                    let more = lead.msgs() as usize;
+                    let payload = lead.pub_acks.next(&self.rules, seq, more);
                     cx.send(reply, Bytes::new(), payload);
                 }
                 Answer::Ready { reply, payload } => cx.send(reply, Bytes::new(), payload),

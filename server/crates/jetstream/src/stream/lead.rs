@@ -4,6 +4,7 @@
 //! Nothing here is replicated. Stepping down drops it all; clients whose answer
 //! was dropped do not know whether their message was stored and retry.
 
+use super::answer::PubAcks;
 use super::atomic::Batches;
 use super::counter::Counter;
 use super::dedupe::IdHash;
@@ -94,6 +95,8 @@ pub struct Leading {
     frames: u64,
     applied: u64,
     waiting: VecDeque<Waiting>,
+    /// Writes its PubAcks.
+    pub pub_acks: PubAcks,
     /// Last sequence, in flight included.
     pub last_seq: u64,
     /// Time of the last message, in flight included.
@@ -156,6 +159,7 @@ impl Leading {
             frames: 0,
             applied: 0,
             waiting: VecDeque::new(),
+            pub_acks: PubAcks::default(),
             last_seq,
             last_ts,
             msgs: VecDeque::new(),

@@ -48,6 +48,7 @@ impl Digits {
 /// (leading zeros kept, contract/core.md §1.4); use [`Digits`] for a number.
 /// `reply`: `None` leaves it out; `Some(b"")` leaves the two blanks that
 /// messages of the server's own in the system account show (§1.7).
+#[inline]
 pub fn msg_header(
     out: &mut impl BufMut,
     subject: &[u8],
@@ -79,6 +80,7 @@ pub fn hmsg_header(
     out.put_slice(CRLF);
 }
 
+#[inline(always)]
 fn put_address(out: &mut impl BufMut, subject: &[u8], sid: &[u8], reply: Option<&[u8]>) {
     out.put_slice(subject);
     out.put_u8(b' ');
