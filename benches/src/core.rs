@@ -1,7 +1,7 @@
 //! Scenarios without JetStream.
 
 use crate::client::{Access, Client, READ};
-use crate::measure::{Meter, Sample, histogram};
+use crate::measure::{Meter, SETTLED, Sample, histogram};
 use crate::server::{Mode, Server, Setup};
 use anyhow::Result;
 use std::io::Read;
@@ -290,7 +290,7 @@ pub fn idle(program: &Path, mode: Mode, setup: &Setup, connections: u64) -> Resu
         // Only the socket is needed from here on.
         clients.push(c.socket);
     }
-    thread::sleep(std::time::Duration::from_secs(3));
+    thread::sleep(SETTLED);
     let cost = server.cost()?;
     Ok(Sample {
         rate: 1.0 / cost.rss as f64,

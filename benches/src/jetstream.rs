@@ -1,7 +1,7 @@
 //! Scenarios with JetStream.
 
 use crate::client::{Access, Client};
-use crate::measure::{Meter, Sample, histogram};
+use crate::measure::{Meter, SETTLED, Sample, histogram};
 use crate::server::{Mode, Server, Setup};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
@@ -218,11 +218,13 @@ pub fn publish(
 pub fn create(program: &Path, mode: Mode, streams: u64) -> Result<Sample> {
     let server = FILE.start(program, mode)?;
     let each = streams / 4;
+    thread::sleep(SETTLED);
     let meter = Meter::start(&server)?;
     let before = server.cost()?.rss;
     parallel(4, |id| create_some(&server.access, id, each))?;
     let sample = meter.done(&server, each * 4, None)?;
-    let per_peer = sample.rss.saturating_sub(before) as f64 / (each * 4) as f64;
+    thread::sleep(SETTLED);
+    let per_peer = server.cost()?.rss.saturating_sub(before) as f64 / (each * 4) as f64;
     let note = format!("{:.0} created per second", sample.rate);
     Ok(Sample { per_peer: Some(per_peer), note, ..sample })
 }

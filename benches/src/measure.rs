@@ -4,7 +4,10 @@ use crate::server::{Cost, Server};
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use serde::Serialize;
-use std::time::Instant;
+use std::time::{Duration, Instant};
+
+/// After this long without work the memory of a server is its idle memory.
+pub const SETTLED: Duration = Duration::from_secs(5);
 
 /// What one run of a scenario on one server gave.
 #[derive(Debug, Clone, Default, Serialize)]

@@ -5,6 +5,7 @@
 pub mod accept_loss;
 pub mod account;
 pub mod admin;
+pub mod allocator;
 mod ask;
 pub mod callout;
 pub mod client;

@@ -6,13 +6,8 @@ use gust_server::{accept_loss, command_line, config_diff, explain, run};
 use std::io::Write;
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
-    // The allocator spreads its size classes over huge pages, each resident as a whole: 70 MiB
-    // instead of 29 under a load of small messages, at the same speed.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    gust_server::allocator::avoid_huge_pages();
     let mut args = std::env::args();
     let argv0 = args.next().unwrap_or_default();
     let program = std::path::Path::new(&argv0)

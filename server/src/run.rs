@@ -215,6 +215,7 @@ async fn main_loop(program: &str, server: &Arc<Server>, log: &Log) -> Result<(),
         .chain(accept(mqtt, Door::Mqtt))
         .collect();
     route::listen::start(server, routes);
+    tokio::spawn(crate::allocator::release_when_idle());
     tokio::spawn(ocsp::refresh::run(server.tls.staples.clone(), server.stopped()));
     tokio::spawn(ocsp::cache_file::run(server.tls.statuses.clone(), server.stopped()));
     admin::start(server, program, log.lines())?;

@@ -263,6 +263,7 @@ pub fn run(id: usize, server: Arc<Server>, ready: std::sync::mpsc::Sender<()>) {
     let turns = local.spawn_local(turns(shard.clone()));
     local.spawn_local(mail(shard.clone()));
     local.spawn_local(timer::run(shard.clone()));
+    local.spawn_local(crate::allocator::release_when_idle());
     let _ = ready.send(());
     let stopped = server.stopped();
     let failed = runtime.block_on(local.run_until(async {
