@@ -16,6 +16,9 @@ impl Group {
         match message.get_msg_type() {
             MessageType::MsgSnapshot if !self.has(&message) => return self.keep(message),
             MessageType::MsgTimeoutNow if self.must_wait() => return Err(StepError::Dropped),
+            MessageType::MsgHeartbeatResponse if message.term == self.term() => {
+                self.answered(message.from);
+            }
             _ => {}
         }
         let done = self.node.step(message);
@@ -24,6 +27,19 @@ impl Group {
             raft::Error::StepLocalMsg | raft::Error::StepPeerNotFound => StepError::Foreign,
             _ => StepError::Dropped,
         })
+    }
+
+    /// A member that was unreachable and lacks nothing follows again. raft finds that out with
+    /// the next entry only, and until then an idle group could not hand over to it.
+    fn answered(&mut self, member: u64) {
+        let (leads, last) = (self.is_leader(), self.last_index());
+        if let Some(p) = self.node.raft.mut_prs().get_mut(member)
+            && leads
+            && p.state == raft::ProgressState::Probe
+            && p.matched == last
+        {
+            p.become_replicate();
+        }
     }
 
     /// Whether the log has what is offered: then raft answers so and changes nothing.

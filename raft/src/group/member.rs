@@ -127,6 +127,22 @@ impl Group {
         }
     }
 
+    /// Whether those that were removed may be destroyed: a quorum has on disk that the last change
+    /// of members is committed. Before, a restart finds the group joint and waits for their votes.
+    /// An entry tells that, which the leader proposes when it is asked first.
+    pub fn seal_change(&mut self) -> bool {
+        let (term, change, entry) = self.seal;
+        if (term, change) == (self.term(), self.members_at) {
+            return self.is_leader()
+                && !self.node.raft.has_pending_conf()
+                && entry <= self.applied_index();
+        }
+        if !self.node.raft.has_pending_conf() && self.propose_entry(Entry::default()).is_ok() {
+            self.seal = (self.term(), self.members_at, self.last_index());
+        }
+        false
+    }
+
     /// The member that can lead soonest: one that keeps its vote, answers, and has most of
     /// the log.
     pub fn successor(&self) -> Option<u64> {

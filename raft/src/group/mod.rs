@@ -95,6 +95,8 @@ pub struct Group {
     members_at: u64,
     /// The last change of members that was applied since the start.
     changed_at: u64,
+    /// Term, change of members, and the entry that was proposed to [seal](Group::seal_change) it.
+    seal: (u64, u64, u64),
     /// The last term it led, and the last index when that began.
     led: (u64, u64),
     offered: Option<Box<Offer>>,
@@ -173,6 +175,7 @@ impl Group {
             uncommitted: 0,
             members_at,
             changed_at: 0,
+            seal: (0, 0, 0),
             led: (0, 0),
             offered: None,
             reads: Vec::new(),

@@ -184,6 +184,14 @@ impl Group {
         LogWrite::Replica { group: self.group, state: Box::new(state) }
     }
 
+    /// Has the next [`Group::ready`] write down that all which is applied is committed. Else only
+    /// the next entry does; a single voter knows it anyway.
+    pub fn write_commit(&mut self) {
+        if !self.single {
+            self.writes.push(self.record());
+        }
+    }
+
     /// Takes committed entries straight from the log: a round through raft's
     /// `Ready` for them would be half the cost of a batch. They are told to raft
     /// with the next one, which skips those that are applied by then.

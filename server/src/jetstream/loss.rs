@@ -5,11 +5,9 @@ use super::JetStream;
 use super::shell;
 use crate::health::{Cause, Kind, Reason};
 use crate::server::Server;
-use gust_node::Assets;
 use gust_node::assets::META_GROUP;
-use gust_node::loss::{Loss, write};
+use gust_node::loss::Loss;
 use gust_storage::disk::{Disk, OpenMode};
-use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
@@ -53,62 +51,6 @@ pub fn unask(disk: &dyn Disk) {
     let _ = disk.remove(ASKED);
 }
 
-/// The losses of a running server.
-#[derive(Debug, Default)]
-pub struct Losses(Mutex<Vec<Loss>>);
-
-impl Losses {
-    /// With what is in the files.
-    pub fn new(losses: Vec<Loss>) -> Self {
-        Self(Mutex::new(losses))
-    }
-
-    /// Those that were not accepted.
-    pub fn open(&self) -> Vec<Loss> {
-        self.0.lock().iter().filter(|l| !l.accepted).cloned().collect()
-    }
-
-    /// Forgets those of deleted streams, and what others had of the list of streams; whether there
-    /// were any.
-    fn forget(&self, disk: &dyn Disk, assets: &Assets, was_forgetful: bool) -> bool {
-        let mut all = self.0.lock();
-        let before = all.len();
-        let is_whole =
-            was_forgetful && !assets.is_forgetful() && all.iter().any(|l| l.group == META_GROUP);
-        all.retain(|l| match l.group {
-            META_GROUP => !is_whole,
-            group => assets.get(group).is_some(),
-        });
-        if is_whole && let Err(e) = write(disk, &all) {
-            tracing::error!("JetStream: taking note of a registry that is whole again: {e}");
-        }
-        all.len() != before
-    }
-
-    /// Streams that stand still only because the list of streams lacked them, which others had.
-    fn recorded_elsewhere(&self, assets: &Assets, was_forgetful: bool) -> Vec<u64> {
-        if !was_forgetful || assets.is_forgetful() {
-            return Vec::new();
-        }
-        let is_there = |l: &&Loss| l.is_unrecorded && assets.get(l.group).is_some();
-        self.open().iter().filter(is_there).map(|l| l.group).collect()
-    }
-
-    /// Accepts those of `groups`; returns them. Blocks.
-    fn accept(&self, disk: &dyn Disk, groups: &[u64]) -> io::Result<Vec<Loss>> {
-        let mut all = self.0.lock().clone();
-        let asked = all.iter_mut().filter(|l| !l.accepted && groups.contains(&l.group));
-        let accepted = asked.map(|l| {
-            l.accepted = true;
-            l.clone()
-        });
-        let accepted = accepted.collect();
-        write(disk, &all)?;
-        *self.0.lock() = all;
-        Ok(accepted)
-    }
-}
-
 /// As long as a stream stands still for a loss, looks whether the operator accepts
 /// it, and lets it go on.
 pub fn watch(server: &Arc<Server>) {
@@ -117,21 +59,16 @@ pub fn watch(server: &Arc<Server>) {
     if js.losses.open().is_empty() {
         return unask(&*js.stores.disk);
     }
-    let was_forgetful = js.assets.is_forgetful();
     let (server, js) = (server.clone(), Arc::downgrade(&js));
     let run = move || {
         while let Some(js) = js.upgrade().filter(|_| !server.is_stopped()) {
             if let Some(groups) = asked(&*js.stores.disk) {
-                accept(&server, &js, &groups, "the operator accepts");
+                accept(&server, &js, &groups);
                 unask(&*js.stores.disk);
             }
-            let recorded = js.losses.recorded_elsewhere(&js.assets, was_forgetful);
-            if !recorded.is_empty() {
-                accept(&server, &js, &recorded, "others know the stream, so it goes on");
-            }
-            if js.losses.forget(&*js.stores.disk, &js.assets, was_forgetful) {
-                show(&js);
-            }
+            let recorded = js.losses.review(&*js.stores.disk, &js.assets);
+            go_on(&server, &recorded, "others know the stream, so it goes on");
+            show(&js);
             if js.losses.open().is_empty() {
                 return;
             }
@@ -154,18 +91,21 @@ fn show(js: &JetStream) {
     js.health.set(Cause::Lost, reasons.collect());
 }
 
-/// Lets the streams of `groups` go on, because of `why`. Who asked for that may publish then.
-fn accept(server: &Arc<Server>, js: &JetStream, groups: &[u64], why: &str) {
+/// Lets the streams of `groups` go on. Who asked for that may publish then.
+fn accept(server: &Arc<Server>, js: &JetStream, groups: &[u64]) {
     match js.losses.accept(&*js.stores.disk, groups) {
-        Ok(accepted) => {
-            let leading: Vec<_> = accepted.iter().map(|loss| let_go(server, loss, why)).collect();
-            for rx in leading {
-                let _ = rx.recv_timeout(LEAD);
-            }
-        }
+        Ok(accepted) => go_on(server, &accepted, "the operator accepts"),
         Err(e) => tracing::error!("JetStream: accepting losses: {e}"),
     }
     show(js);
+}
+
+/// Lets streams go on because of `why`, and waits until they lead.
+fn go_on(server: &Arc<Server>, accepted: &[Loss], why: &str) {
+    let leading: Vec<_> = accepted.iter().map(|loss| let_go(server, loss, why)).collect();
+    for rx in leading {
+        let _ = rx.recv_timeout(LEAD);
+    }
 }
 
 /// Lets a stream go on; tells when it can take publishes.

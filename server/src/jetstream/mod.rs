@@ -61,7 +61,7 @@ pub struct JetStream {
     /// It was turned off: nothing new begins.
     pub stopped: AtomicBool,
     /// Acknowledged data that is gone.
-    pub losses: loss::Losses,
+    pub losses: gust_node::loss::Losses,
     /// What is wrong with it as long as it is on.
     pub health: crate::health::Board,
     /// What all streams measured since the start.

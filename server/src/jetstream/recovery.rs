@@ -9,7 +9,7 @@ use super::encryption;
 use super::foreign::Foreign;
 use super::lane::Lane;
 use super::limits::ServerLimits;
-use super::loss::{self, Losses};
+use super::loss;
 use super::shell::{self, Member};
 use super::space;
 use crate::account::AccountState;
@@ -22,6 +22,7 @@ use gust_config::options::jetstream::JetStreamOptions;
 use gust_node::Unused;
 use gust_node::assets::META_GROUP;
 use gust_node::engine::Input;
+use gust_node::loss::Losses;
 use gust_node::meta::Meta;
 use gust_node::recovery::{self, Host, LOG, Settings};
 use gust_node::store::Stores;
@@ -177,13 +178,13 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
         stores,
         lane,
         checkpointer: checkpoint.0,
+        losses: Losses::new(losses, &assets),
         assets,
         claims: Claims::default(),
         limits,
         strict: !js.not_strict,
         stopped: std::sync::atomic::AtomicBool::new(false),
         health: health_beside(&foreign, &root),
-        losses: Losses::new(losses),
         tally: parking_lot::Mutex::default(),
         threads: parking_lot::Mutex::new(vec![lane_thread, checkpoint.1]),
     };

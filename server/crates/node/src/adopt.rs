@@ -5,6 +5,7 @@
 
 use crate::assets::{self, AssetRecord, Snapshot};
 use crate::{loss, store};
+use gust_jetstream::registry::server_of;
 use gust_jetstream::stream::{Identity, Stream};
 use gust_storage::disk::Disk;
 use gust_storage::store::file::{FileOptions, FileStore};
@@ -12,16 +13,34 @@ use gust_storage::wal::Lsn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// The registry before the log is replayed.
+#[derive(Default)]
+pub struct Found {
+    /// Its streams.
+    pub snapshot: Snapshot,
+    /// They were found by their files.
+    pub is_lost: bool,
+    /// This server's replica of the registry, if those files tell; else 0.
+    pub server: u64,
+}
+
 /// The newest snapshot of the registry or, if there is none any more, what the
 /// streams' files say.
-pub fn registry(disk: &Arc<dyn Disk>) -> Snapshot {
+pub fn registry(disk: &Arc<dyn Disk>) -> Found {
     match assets::read_snapshot(&**disk) {
         // Without a snapshot the log tells all, from its first file on.
-        Ok(snapshot) if snapshot.index > 0 || log_is_whole(&**disk) => return snapshot,
+        Ok(snapshot) if snapshot.index > 0 || log_is_whole(&**disk) => {
+            return Found { snapshot, ..Found::default() };
+        }
         Ok(_) => {}
         Err(why) => tracing::error!("JetStream: {why}"),
     }
-    let streams = streams(disk);
+    let orphans = streams(disk);
+    let server = orphans.iter().map(|o| server_of(o.replica)).max().unwrap_or(0);
+    let mut streams: Vec<AssetRecord> = orphans.into_iter().map(|o| o.record).collect();
+    // One without other replicas is where its files are.
+    let alone = streams.iter_mut().filter(|r| r.members.is_empty() && server > 0);
+    alone.for_each(|record| record.members = vec![server]);
     if !streams.is_empty() {
         tracing::warn!(
             "JetStream: the registry of streams is lost; {} were found by their files. One that was \
@@ -29,7 +48,7 @@ pub fn registry(disk: &Arc<dyn Disk>) -> Snapshot {
             streams.len()
         );
     }
-    Snapshot { streams, ..Snapshot::default() }
+    Found { snapshot: Snapshot { streams, ..Snapshot::default() }, is_lost: true, server }
 }
 
 fn log_is_whole(disk: &dyn Disk) -> bool {
@@ -40,7 +59,7 @@ fn log_is_whole(disk: &dyn Disk) -> bool {
 
 /// Of several of one name the youngest counts; the others, and what cannot be read,
 /// are named and left alone.
-fn streams(disk: &Arc<dyn Disk>) -> Vec<AssetRecord> {
+fn streams(disk: &Arc<dyn Disk>) -> Vec<Orphan> {
     let (mut out, mut found) = (Vec::new(), BTreeSet::new());
     for (group, (account, dir)) in places(disk).into_iter().rev() {
         let name = dir.rsplit_once('/').map(|(name, _)| name.to_owned());
@@ -49,9 +68,9 @@ fn streams(disk: &Arc<dyn Disk>) -> Vec<AssetRecord> {
             continue;
         }
         match orphan(disk, &dir, &account, group) {
-            Ok(Orphan { record, .. }) => {
+            Ok(orphan) => {
                 found.insert(name);
-                out.push(record);
+                out.push(orphan);
             }
             Err(why) => tracing::error!("JetStream: no stream can be read in {dir}: {why}"),
         }
@@ -85,6 +104,8 @@ fn dirs(disk: &Arc<dyn Disk>, path: &str) -> Vec<String> {
 pub struct Orphan {
     /// The record it had.
     pub record: AssetRecord,
+    /// Which of several replicas it is; 0: there are no others.
+    pub replica: u64,
     /// How far its checkpoint knows the log: 0 if it was never served.
     pub covered: Lsn,
     /// See [`crate::store::Opened::written`]. Opening it once more does not tell.
@@ -107,15 +128,16 @@ pub fn orphan(
     let identity = Identity { account: account.clone(), ..Identity::default() };
     let stream = Stream::recover(identity, &app, Box::new(store)).map_err(|e| e.to_string())?;
     let created = stream.identity().created;
+    let id = replica.as_ref().map_or(0, |r| r.id);
     let members = match replica {
         None => Vec::new(),
-        // It was about to come to others, and has not heard who they are.
-        Some(r) if r.voters.is_empty() => vec![r.id],
+        // It was about to come to others, and has no vote yet.
+        Some(r) if !r.voters.contains(&id) => [vec![id], r.voters].concat(),
         Some(r) => r.voters,
     };
     let record = AssetRecord::new(account, group, created, stream.config());
     let record = AssetRecord { members, ..record };
-    Ok(Orphan { record, covered, written: report.written })
+    Ok(Orphan { record, replica: id, covered, written: report.written })
 }
 
 /// Whether the files in `dir` are what is left of a stream that was being made: nothing was

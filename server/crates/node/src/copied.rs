@@ -172,7 +172,9 @@ impl Stores {
 /// of no use: nobody knows any more how much of it is here.
 pub(crate) fn recover(disk: &dyn Disk, dir: &str) -> io::Result<()> {
     remove_tree(disk, &arriving(dir))?;
-    finish(disk, dir)
+    finish(disk, dir)?;
+    // The files that a copy has replaced.
+    remove_tree(disk, &format!("{dir}.gone"))
 }
 
 /// Puts a copy of the stream in `dir` in its place, if there is a whole one.

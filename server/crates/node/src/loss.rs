@@ -23,6 +23,10 @@ use gust_storage::wal::{Lsn, RecoveryReport};
 use serde::{Deserialize, Serialize};
 use std::io;
 
+mod open;
+
+pub use open::Losses;
+
 /// Where losses are kept.
 const FILES: [&str; 2] = ["meta/losses", "meta/losses.copy"];
 const KIND: u8 = 65;
@@ -47,6 +51,9 @@ pub struct Loss {
     pub stream: String,
     /// Its raft group.
     pub group: u64,
+    /// The replica that lost it; 0: the stream has no others.
+    #[serde(default)]
+    pub replica: u64,
     /// What is missing, in words.
     pub why: String,
     /// When it was found, ns.
@@ -107,6 +114,10 @@ impl Loss {
         )
     }
 }
+
+/// Why a replica is not served that a server with a damaged registry cannot vouch for.
+pub(crate) const FORGOTTEN: &str =
+    "its files are missing, or are not those that the damaged list of streams names";
 
 /// What follows for one of several replicas.
 const SHARED: &str = "It is made anew as soon as another replica leads. If none can any more, accept \
@@ -173,6 +184,8 @@ pub struct Replayed<'a> {
     pub name: &'a str,
     /// Its raft group.
     pub group: u64,
+    /// See [`Loss::replica`].
+    pub replica: u64,
     /// Its checkpoint knows the log below.
     pub covered: Lsn,
     /// What the log showed.
@@ -199,6 +212,7 @@ impl<'a> Replayed<'a> {
             account,
             name,
             group,
+            replica: 0,
             covered,
             trail,
             beside,
@@ -259,7 +273,9 @@ pub fn judge<'a>(
 ) -> Vec<Loss> {
     let mut out = Vec::new();
     for s in streams {
-        let known = earlier.iter().find(|l| l.group == s.group);
+        // A replica that was made anew has not lost what the one before it did.
+        let known =
+            earlier.iter().find(|l| l.group == s.group && [0, s.replica].contains(&l.replica));
         let last_seq = s.last_seq;
         let Some((why, more)) = s.judge(report, known) else {
             // Settled once the stream went on and a checkpoint says so.
@@ -271,6 +287,7 @@ pub fn judge<'a>(
             account: s.account.to_owned(),
             stream: s.name.to_owned(),
             group: s.group,
+            replica: s.replica,
             is_unrecorded: s.is_unrecorded && s.beside == Some(&why),
             why: why + &known.map_or(String::new(), |l| format!("; before that: {}", l.why)),
             found: now,
@@ -415,6 +432,7 @@ mod tests {
         let disk = gust_storage::disk::hostile::HostileDisk::new(1);
         assert_eq!(read(&disk), Ok(Vec::new()));
         let loss = Loss {
+            replica: 0,
             account: "A".into(),
             stream: "S".into(),
             group: 16,

@@ -71,7 +71,7 @@ pub struct Meta {
     assets: Arc<Assets>,
     stores: Arc<Stores>,
     /// `None`: this server has no replica yet.
-    group: Option<Group>,
+    pub(crate) group: Option<Group>,
     coverage: Coverage,
     /// Changes asked for here, by number.
     asked: BTreeMap<u64, Asked>,
@@ -85,8 +85,8 @@ pub struct Meta {
     proposed: Vec<Bytes>,
     offer: Option<Offer>,
     ticks: u32,
-    /// The highest replica that was given to a server.
-    given: u64,
+    /// Replicas that this leader gave to stores: a server asks again until it is recorded.
+    given: BTreeMap<String, u64>,
     /// Replicas that this one has let in: they have not voted yet.
     fresh: BTreeSet<u64>,
     /// The log failed: nothing more is written.
@@ -136,7 +136,7 @@ impl Meta {
             proposed: Vec::new(),
             offer: None,
             ticks: 0,
-            given: 0,
+            given: BTreeMap::new(),
             fresh: BTreeSet::new(),
             lost: false,
         })
@@ -158,6 +158,8 @@ impl Meta {
         older.map(|older| self.asked.remove(&older));
         self.last += 1;
         let once = matches!(change, AssetChange::Created(_) | AssetChange::Restored(_));
+        // The next leader chooses a replica of its own for who joins.
+        let once = once || matches!(change, AssetChange::Joined(_));
         let logged = Logged { change, by: (self.assets.replica(), self.last) };
         let data = Bytes::from(logged.encode());
         self.asked.insert(self.last, Asked { data, told, once });
@@ -203,8 +205,8 @@ impl Meta {
                 // Two may come at once.
                 let all = members.voters.iter().chain(&members.learners).copied().max();
                 let recorded = self.assets.decide(|r| r.servers().map(|s| s.replica).max());
-                self.given = self.given.max(all.unwrap_or(0)).max(recorded.unwrap_or(0)) + 1;
-                self.given
+                let last = all.max(recorded).max(self.given.values().copied().max());
+                *self.given.entry(server.node.clone()).or_insert(last.unwrap_or(0) + 1)
             }
             (replica, Some(known)) if known.replica == replica => replica,
             // Founders have theirs from the start, also one that was away until now.
@@ -310,6 +312,7 @@ impl Meta {
             // Decided on by who led, and nobody knows whether it was logged.
             self.asked.retain(|_, a| !a.once);
             self.proposed.clear();
+            self.given.clear();
         }
         let mut proposed = std::mem::take(&mut self.proposed).into_iter();
         while group.is_leader()
@@ -339,6 +342,20 @@ impl Meta {
     }
 
     fn write<A: Account>(&mut self, io: &mut Io<'_, A>) {
+        self.submit(io);
+        let committed = self.group.as_mut().map(Group::committed).unwrap_or_default();
+        self.apply(io, committed);
+    }
+
+    /// Ends this server's replica of a stream. The log learns that this is committed before it lets
+    /// go of the replica's records: a restart must not serve the files without them.
+    fn remove<A: Account>(&mut self, io: &mut Io<'_, A>, group: u64, told: Told) {
+        self.group.iter_mut().for_each(Group::write_commit);
+        self.submit(io);
+        io.out.push(Output::Give(group, Input::Remove(group, told)));
+    }
+
+    fn submit<A: Account>(&mut self, io: &mut Io<'_, A>) {
         let Some(group) = &mut self.group else { return };
         let (mut writes, mut tickets) = (Vec::new(), Vec::new());
         while let Some(ticket) = group.ready(&mut writes) {
@@ -349,8 +366,6 @@ impl Meta {
             let records = writes.into_iter().map(wal_record).collect();
             io.out.push(Output::Log(Submission { records, tickets }));
         }
-        let committed = group.committed();
-        self.apply(io, committed);
     }
 
     /// Sends what the others are to hear.
@@ -397,11 +412,11 @@ impl Meta {
         let Some(last) = committed.last().map(|entry| entry.index) else { return };
         for entry in committed {
             io.out.committed(META_GROUP, &entry);
-            self.apply_one(io, &entry);
             if let Some(group) = &mut self.group {
                 group.apply_change(&entry);
                 group.applied(entry.index);
             }
+            self.apply_one(io, &entry);
         }
         self.cover();
         let assets = self.assets.clone();
@@ -439,9 +454,7 @@ impl Meta {
                 groups.into_iter().for_each(|group| self.place(io, group));
                 io.out.push(Output::Tell(told));
             }
-            Applied::Deleted(Some(record)) => {
-                io.out.push(Output::Give(record.group, Input::Remove(record.group, told)));
-            }
+            Applied::Deleted(Some(record)) => self.remove(io, record.group, told),
             Applied::Restored(record) if is_left => {
                 // Nobody knew whether it would be recorded, and who had restored it has gone.
                 let (account, name) = (&record.account, record.stream_name().unwrap_or_default());
@@ -481,7 +494,7 @@ impl Meta {
 
     /// The replicas of a stream are others, or are to be: the one here learns of it, begins or
     /// ends.
-    fn place<A: Account>(&self, io: &mut Io<'_, A>, group: u64) {
+    fn place<A: Account>(&mut self, io: &mut Io<'_, A>, group: u64) {
         let me = self.assets.replica();
         let Some(asset) = self.assets.decide(|r| r.serve_again(group, me)) else { return };
         if asset.is_on(me) {
@@ -489,7 +502,7 @@ impl Meta {
             return io.out.push(Output::Give(group, Input::Place(unused)));
         }
         self.assets.decide(|r| r.files_left(asset.record()));
-        io.out.push(Output::Give(group, Input::Remove(group, Box::new(|| {}))));
+        self.remove(io, group, Box::new(|| {}));
     }
 
     /// The log failed before it had all changes. Who waits is told: only a restart can tell
@@ -534,7 +547,9 @@ impl Meta {
     }
 
     fn begin_save(&mut self) -> Option<(SnapshotJob, Lsn)> {
-        self.coverage.wants_checkpoint().then(|| {
+        // A snapshot would pass for whole, and hide who this server is.
+        let is_due = self.coverage.wants_checkpoint() && !self.assets.is_forgetful();
+        is_due.then(|| {
             let covers = self.coverage.begin();
             let (assets, stores) = (self.assets.clone(), self.stores.clone());
             let logged = self.group.as_ref().map_or(0, Group::last_index);

@@ -31,11 +31,31 @@ pub enum Mistake {
     FailureUntold,
     /// What is kept of streams that hold up the log is not read by a start.
     KeptUnread,
+    /// A replica whose files are gone begins anew under its old id.
+    VoterForgets,
+    /// A replica that is to go removes its files before the others are known to do without it.
+    UnprovenDelete,
+    /// A follower confirms entries and votes before they are synced.
+    ConfirmsUnsynced,
+    /// What an entry does depends on the room on this server's disk.
+    ApplyLooksAround,
+    /// A leader takes messages before it has applied what earlier leaders left.
+    LeadsEarly,
+    /// A checkpoint lets go of the log without keeping the vote.
+    VoteRecycled,
+    /// Raft goes on from a snapshot whose files have not arrived.
+    SnapshotEarly,
+    /// A leader that is to leave its group does not hand over.
+    LeaderStays,
+    /// Entries are logged without the commit index.
+    CommitUnlogged,
+    /// A leader changes members by a registry that is older than they are.
+    OldRegistry,
 }
 
 #[cfg(feature = "mistakes")]
 impl Mistake {
-    /// All of them.
+    /// Those that a server can make on its own.
     pub const ALL: [Mistake; 11] = [
         Mistake::AckUnsynced,
         Mistake::FloorAtNewest,

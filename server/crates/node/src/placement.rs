@@ -1,5 +1,6 @@
 //! Which replicas a stream has and is to have, as this server's registry says.
 
+use crate::mistake::{Mistake, makes};
 use gust_jetstream::registry::{Asset, made_at};
 use gust_raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 
@@ -49,7 +50,7 @@ impl Placement {
         let is_joint = !members.voters_outgoing.is_empty();
         // Who does not know why somebody is a member does not undo it.
         let is_behind = voters.iter().chain(learners).any(|m| made_at(*m) > self.known);
-        if is_joint || is_behind || self.target.is_empty() {
+        if is_joint || is_behind && !makes(Mistake::OldRegistry) || self.target.is_empty() {
             return Next::Wait;
         }
         let wanted = |m: &&u64| self.target.contains(m);

@@ -5,7 +5,7 @@
 //! was last acknowledged. Nothing is deleted because it is unknown or damaged.
 
 use crate::adopt::{self, Places};
-use crate::assets::{Applied, AssetChange, AssetRecord, Assets, META_GROUP, Registry, Snapshot};
+use crate::assets::{Applied, AssetChange, AssetRecord, Assets, META_GROUP, Registry};
 use crate::copied;
 use crate::identity::Identity;
 use crate::io::Account;
@@ -34,6 +34,8 @@ mod rebuilt;
 mod serve;
 mod shared;
 mod unrecorded;
+
+pub(crate) use serve::tell_unserved;
 
 /// The log below the store directory; where it is, a store is ours.
 pub const LOG: &str = "wal/0";
@@ -133,18 +135,15 @@ pub fn open<A: Account>(
     }
     if lax {
         report.forgive_end();
-        if identity.lost_power(machine) {
-            r.is_doubtful = true;
-            tracing::warn!(
-                "JetStream: the machine went down while messages were synced at an interval: those \
-                 acknowledged last may be missing"
-            );
-        }
+        r.is_doubtful = lost_power(&identity, machine);
     }
     let named: Vec<u64> = r.streams.values().filter_map(|found| found.id).collect();
     named.into_iter().for_each(|id| r.prove_made(id));
     r.adopt_unrecorded(&report, lax);
     r.rejoin();
+    if clustered {
+        r.miss_registry(&identity, &report);
+    }
     let noted = r.review(&report, lax);
     if noted {
         // From here on only those need the damaged files who have records in them.
@@ -162,9 +161,16 @@ pub fn open<A: Account>(
     let council = r.take_council();
     let place = Place::find(&mut identity, &r.registry, &council, clustered, &*disk)?;
     let place = r.doubt(place, &council);
-    r.miss_files(place.replica());
-    if !matches!(place, Place::Forgetful { .. }) {
+    if !makes(Mistake::VoterForgets) {
+        r.miss_files(place.replica());
+    }
+    if matches!(place, Place::Forgetful { .. }) {
+        r.doubt_replicas(place.replica());
+    } else {
         r.make_way_for_others(place.replica());
+        let moved = r.moved_away(place.replica());
+        moved.iter().for_each(|group| wal.release_group(*group));
+        kept::forget(&*disk, &moved);
     }
     let unused = r.take_unused(place.replica(), host);
     let (members, registry) = r.finish(host, place.replica(), report.end_lsn)?;
@@ -188,6 +194,17 @@ pub fn open<A: Account>(
         store::remove_deleted(&*disk, &assets, None);
     }
     Ok(Recovered { identity, members, unused, assets, meta, losses, notes, wal, report, clock })
+}
+
+fn lost_power(identity: &Identity, machine: [u8; 16]) -> bool {
+    let has_lost = identity.lost_power(machine);
+    if has_lost {
+        tracing::warn!(
+            "JetStream: the machine went down while messages were synced at an interval: those \
+             acknowledged last may be missing"
+        );
+    }
+    has_lost
 }
 
 fn tell(report: &RecoveryReport) {
@@ -267,12 +284,16 @@ struct Found {
 }
 
 impl Recovering {
-    fn new(stores: Arc<Stores>, mut snapshot: Snapshot, now: Nanos) -> Self {
+    fn new(stores: Arc<Stores>, found: adopt::Found, now: Nanos) -> Self {
+        let adopt::Found { mut snapshot, is_lost, server } = found;
         let losses = loss::read_or_tell(&*stores.disk);
         let known = losses.iter().find(|l| l.group == META_GROUP).map_or(0, |l| l.upto);
         let mut r = Self {
             changes: (snapshot.covered, Trail::new(snapshot.covered.max(known))),
-            council: Council::new(snapshot.replica.take()),
+            council: match is_lost {
+                true => Council::lost(server),
+                false => Council::new(snapshot.replica.take()),
+            },
             registry: Registry::restore(snapshot),
             stores,
             streams: BTreeMap::new(),
@@ -320,13 +341,15 @@ impl Recovering {
         }
         let opened = match store::is_there(&*self.stores.disk, record, &config) {
             true => self.stores.open(record, &config),
-            false if may_be_new || comes => match store::understood(&config) {
-                Ok(()) => {
-                    self.unused.insert(group);
-                    return;
+            false if may_be_new || comes || makes(Mistake::VoterForgets) => {
+                match store::understood(&config) {
+                    Ok(()) => {
+                        self.unused.insert(group);
+                        return;
+                    }
+                    Err(why) => Err(why),
                 }
-                Err(why) => Err(why),
-            },
+            }
             false if shared => Err(AWAY.to_owned()),
             false => Err(MISSING.to_owned()),
         };
@@ -335,41 +358,45 @@ impl Recovering {
             Ok(store::Opened { rebuilt: true, .. }) if shared => {
                 self.registry.set_aside(group, REBUILT.to_owned());
             }
-            Ok(store::Opened { stream, notes, covered, begun, written, rebuilt, replica }) => {
-                self.clock = self.clock.max(begun);
-                self.notes.extend(notes.into_iter().map(|n| (group, n)));
-                self.registry.founded(group);
-                let last = stream.applied();
-                let known = self.losses.iter().find(|l| l.group == group);
-                let trail = match rebuilt {
-                    // Nobody knows which entry was the last.
-                    true => Trail::new(Lsn::MAX),
-                    false => Trail::new(covered.max(known.map_or(0, |l| l.upto))),
-                };
-                let rejoin = rebuilt.then(|| Rejoin::behind(stream.state().last_seq));
-                let (term, vote) = (last.1, 0);
-                let id = replica.as_ref().map(|r| r.id);
-                // The first checkpoint is made before the log hears of a replica.
-                let speaks = id.is_none() || covered > 0;
-                let restored = Council::new(replica).restored;
-                let found = Found {
-                    covered,
-                    written,
-                    rebuilt,
-                    rejoin,
-                    trail,
-                    stream,
-                    term,
-                    vote,
-                    last,
-                    id,
-                    speaks,
-                    restored,
-                };
-                self.streams.insert(group, found);
-            }
+            Ok(opened) => self.take(group, opened),
             Err(why) => self.registry.set_aside(group, why),
         }
+    }
+
+    fn take(&mut self, group: u64, opened: store::Opened) {
+        let store::Opened { stream, notes, covered, begun, written, rebuilt, replica } = opened;
+        self.clock = self.clock.max(begun);
+        self.notes.extend(notes.into_iter().map(|n| (group, n)));
+        self.registry.founded(group);
+        let last = stream.applied();
+        let known = self.losses.iter().find(|l| l.group == group);
+        let awaits_copy = last.0 == 0 && replica.as_ref().is_some_and(|r| r.voters.is_empty());
+        let trail = match rebuilt || awaits_copy {
+            // Nobody knows which entry was the last, or there was none.
+            true => Trail::new(Lsn::MAX),
+            false => Trail::new(covered.max(known.map_or(0, |l| l.upto))),
+        };
+        let rejoin = rebuilt.then(|| Rejoin::behind(stream.state().last_seq));
+        let (term, vote) = (last.1, 0);
+        let id = replica.as_ref().map(|r| r.id);
+        // Up to its checkpoint or its first record the log may speak of an earlier replica.
+        let speaks = id.is_none();
+        let restored = Council::new(replica).restored;
+        let found = Found {
+            covered,
+            written,
+            rebuilt,
+            rejoin,
+            trail,
+            stream,
+            term,
+            vote,
+            last,
+            id,
+            speaks,
+            restored,
+        };
+        self.streams.insert(group, found);
     }
 
     /// How far the log reached at least; `None`: there was none.
@@ -403,6 +430,7 @@ impl Recovering {
             account: &f.stream.identity().account,
             name: f.stream.name(),
             group: *group,
+            replica: f.id.unwrap_or(0),
             covered: f.covered,
             trail: &f.trail,
             beside: match f.rebuilt {
@@ -415,10 +443,15 @@ impl Recovering {
             written: if lax { 0 } else { f.written },
             counts: f.stream.config().mirror.is_none(),
         });
-        // A change that found no room in the log leaves a hole that is none.
+        // Alone, a change that found no room in the log leaves a hole that is none.
         let whole = Trail::new(Lsn::MAX);
-        let changes = if report.gaps.is_empty() { &whole } else { &self.changes.1 };
-        let streams = streams.chain([loss::Replayed::registry(self.changes.0, changes)]);
+        let changes = if report.gaps.is_empty() && self.council.was_alone() {
+            &whole
+        } else {
+            &self.changes.1
+        };
+        let registry = loss::Replayed::registry(self.changes.0, changes);
+        let streams = streams.chain([loss::Replayed { beside: self.council.lacks(), ..registry }]);
         let disk = &*self.stores.disk;
         let (losses, noted) = loss::review(disk, &self.losses, report, streams, self.now);
         self.losses = losses;

@@ -1,11 +1,13 @@
 //! Where a stream's files are, and opening, creating and removing them.
 
-use crate::assets::{AssetRecord, Assets, Registry, Replica};
+use crate::assets::{Asset, AssetRecord, Assets, Registry, Replica};
 use crate::copied::arriving;
+use crate::mistake::{Mistake, makes};
 use crate::{identity, loss};
 use bytes::BytesMut;
 use gust_jetstream::config::{Compression, StorageType, StreamConfig, level};
 use gust_jetstream::effect::Nanos;
+use gust_jetstream::registry::is_on;
 use gust_jetstream::stream::{Identity, Stream};
 use gust_storage::disk::{Disk, OpenMode, lacks_handles};
 use gust_storage::encryption::whole;
@@ -395,6 +397,10 @@ pub fn remove_deleted(disk: &dyn Disk, assets: &Assets, group: Option<u64>) {
     let wanted = |r: &&AssetRecord| group.is_none_or(|group| r.group == group);
     let mut deleted: Vec<AssetRecord> = assets
         .decide(|r| r.deleted().filter(wanted).filter(|d| !is_here(r, d.group)).cloned().collect());
+    if makes(Mistake::UnprovenDelete) {
+        let is_to_go = |a: &&Asset| !is_on(a.target(), assets.replica());
+        deleted.extend(assets.all().iter().filter(is_to_go).map(Asset::record));
+    }
     deleted.retain(|record| remove(disk, record));
     // A power cut must not bring back what the registry has forgotten.
     let mut dirs: Vec<String> = deleted.iter().map(|r| left_of(disk, r)).collect();

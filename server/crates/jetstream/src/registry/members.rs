@@ -171,7 +171,7 @@ impl Registry {
             let has = |server| now.iter().any(|m| server_of(*m) == server && by(*m).is_none());
             match now.len().max(members.len()) {
                 // Nobody else has what it has.
-                0 | 1 => now.to_vec(),
+                0 | 1 if wanted.is_empty() || wanted == members => now.to_vec(),
                 _ => now
                     .iter()
                     .filter_map(|m| match by(*m) {

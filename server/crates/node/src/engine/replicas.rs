@@ -13,6 +13,15 @@ const EARLY: usize = 1024;
 const KEPT: u32 = 10;
 
 impl<A: Account> Engine<A> {
+    /// The raft group of a stream that is not away, or of the registry: for the simulator's judge.
+    #[cfg(feature = "mistakes")]
+    pub fn raft(&self, group: u64) -> Option<&gust_raft::Group> {
+        match group {
+            crate::assets::META_GROUP => self.meta.as_ref()?.group.as_ref(),
+            _ => Some(&self.get(group)?.group),
+        }
+    }
+
     /// The registry says which replicas a stream is to have, this server's among them.
     pub(super) fn place(&mut self, io: &mut Io<'_, A>, unused: Unused<A>) {
         let group = unused.group;

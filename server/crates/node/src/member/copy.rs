@@ -10,6 +10,7 @@ use crate::assets::AssetRecord;
 use crate::copied::{NotInstalled, Shown, discard, incoming};
 use crate::io::{Account, Io, Output};
 use crate::meta::replica_of;
+use crate::mistake::{Mistake, makes};
 use crate::store::Stores;
 use gust_jetstream::config::StreamConfig;
 use gust_raft::eraftpb::ConfState;
@@ -127,6 +128,9 @@ impl<A: Account> Member<A> {
             && let Some(view) = offer.data.first_chunk()
         {
             let view = u64::from_le_bytes(*view);
+            if makes(Mistake::SnapshotEarly) {
+                let _ = self.group.resume(&offer);
+            }
             peers.copies.taken = Some(Taken { offer, arrived: None });
             io.out.push(Output::Copy { group: self.group.id(), from, view });
         }

@@ -3,6 +3,7 @@
 
 use super::Member;
 use crate::io::{Account, Io};
+use crate::mistake::{Mistake, makes};
 use crate::subjects::direct_subject;
 use bytes::Bytes;
 use gust_jetstream::effect::{Effect, Nanos};
@@ -138,12 +139,15 @@ impl<A: Account> Member<A> {
     pub(super) fn apply(
         &mut self,
         io: &mut Io<'_, A>,
-        committed: Vec<Committed>,
+        mut committed: Vec<Committed>,
         lsn: Option<Lsn>,
     ) {
         committed.iter().for_each(|entry| io.out.committed(self.group.id(), entry));
         let changes = committed.iter().filter(|c| c.kind != EntryKind::Normal).cloned();
         let changes: Vec<Committed> = changes.collect();
+        if makes(Mistake::ApplyLooksAround) && io.around.room() != crate::Room::Ample {
+            committed.iter_mut().for_each(|entry| entry.data.clear());
+        }
         if !committed.iter().any(|c| self.stream.is_long(&c.data)) {
             let applied = self.with_cx(io, |stream, cx| Applied::run(stream, &committed, cx));
             return self.applied(io, &applied, &changes, lsn);

@@ -3,6 +3,7 @@
 
 use super::{Member, replica};
 use crate::io::{Account, Io, Output};
+use crate::mistake::{Mistake, makes};
 use crate::placement::{Next, Placement};
 use gust_jetstream::registry::server_of;
 use gust_raft::eraftpb::{ConfChangeV2, ConfState};
@@ -64,9 +65,13 @@ impl<A: Account> Member<A> {
     /// Takes the next step.
     pub(super) fn arrange(&mut self, io: &mut Io<'_, A>) {
         if !self.leading {
+            if makes(Mistake::LeadsEarly) && self.group.is_leader() {
+                self.begin_to_lead(io, self.group.term());
+            }
             return;
         }
         match self.group.finish_change() {
+            Some(Finish::HandOver(_)) if makes(Mistake::LeaderStays) => return,
             Some(Finish::Propose(change)) => return self.propose_members(&change),
             Some(Finish::HandOver(to)) => {
                 self.group.transfer_leader(to);
@@ -78,7 +83,7 @@ impl<A: Account> Member<A> {
         let follows = |m| self.group.follows(m, NEAR) && self.group.hears(m);
         match placement.next(self.group.members(), follows) {
             Next::Change(change) => self.propose_members(&change),
-            Next::Settled if !placement.is_settled => {
+            Next::Settled if !placement.is_settled && self.group.seal_change() => {
                 let members = placement.target.clone();
                 io.out.push(Output::Settled { group: self.group.id(), members });
             }

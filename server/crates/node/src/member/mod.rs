@@ -4,6 +4,7 @@
 use crate::call::{StreamCall, StreamMail, Telling};
 use crate::coverage::Coverage;
 use crate::io::{Account, Around, Io, Output, Submission, Told};
+use crate::mistake::{Mistake, makes};
 use crate::placement::Placement;
 use crate::subjects;
 use bytes::Bytes;
@@ -46,7 +47,7 @@ pub struct Member<A> {
     pub stream: Stream,
     /// Account it belongs to.
     pub account: Arc<A>,
-    group: Group,
+    pub(crate) group: Group,
     memory: bool,
     /// Entries the group had no room for.
     refused: VecDeque<Bytes>,
@@ -394,6 +395,9 @@ impl<A: Account> Member<A> {
                 log.records.extend(writes.drain(..).map(wal_record));
                 log.tickets.push((self.group.id(), ticket));
                 self.coverage.submitted();
+                if makes(Mistake::ConfirmsUnsynced) && !self.group.is_leader() {
+                    self.persisted(io, ticket, 0);
+                }
             }
         }
         more
@@ -528,6 +532,7 @@ impl<A: Account> Interest for Listeners<'_, A> {
 pub(crate) fn wal_record(write: LogWrite) -> WalRecord {
     match write {
         LogWrite::Entry { group, term, index, commit, kind, data } => {
+            let commit = if makes(Mistake::CommitUnlogged) { 0 } else { commit };
             WalRecord::Entry { group, term, index, commit, kind: kind as u8, data }
         }
         LogWrite::Replica { group, state } => WalRecord::Replica { group, state },

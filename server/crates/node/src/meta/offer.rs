@@ -5,6 +5,9 @@ use super::{Meta, replica_of};
 use crate::assets::{Asset, Registry, Snapshot, write_snapshot};
 use crate::engine::Input;
 use crate::io::{Account, Io, Output};
+use crate::loss::FORGOTTEN;
+use crate::recovery::tell_unserved;
+use gust_jetstream::config::StorageType;
 use gust_raft::ResumeError;
 
 impl Meta {
@@ -42,12 +45,39 @@ impl Meta {
         }
     }
 
+    /// What a damaged registry did not know may have been here all the same. Such a replica must
+    /// not begin anew under its id, nor a stream that was written to as an empty one.
+    fn set_forgotten_aside<A: Account>(&self, io: &mut Io<'_, A>, old: &Registry) {
+        let me = self.assets.replica();
+        let all: Vec<Asset> =
+            self.assets.decide(|r| r.all().filter(|a| a.is_on(me)).cloned().collect());
+        for asset in all {
+            let (group, before) = (asset.group, old.get(asset.group).filter(|a| a.is_on(me)));
+            let is_forgotten = match before {
+                Some(before) => before.is_shared() && before.member_on(me) != asset.member_on(me),
+                None if asset.is_shared() => true,
+                None => {
+                    !old.knows(group)
+                        && asset.config.storage == StorageType::File
+                        && !self.assets.decide(|r| r.is_founding(group))
+                }
+            };
+            if is_forgotten {
+                tell_unserved(&asset.record(), &asset.config.name, FORGOTTEN);
+                self.assets.decide(|r| r.set_aside(group, FORGOTTEN.to_owned()));
+            }
+            if is_forgotten && before.is_some() && !old.is_set_aside(group) {
+                // An older replica runs in its place.
+                io.out.push(Output::Give(group, Input::Remove(group, Box::new(|| {}))));
+            }
+        }
+    }
+
     /// Takes over a registry that knows more.
     fn replace<A: Account>(&mut self, io: &mut Io<'_, A>, snapshot: Snapshot) {
         let new = Registry::restore(snapshot);
         let me = self.assets.replica();
         let old = self.assets.decide(|r| std::mem::replace(r, new));
-        self.assets.is_whole();
         let served = old.all().filter(|a| !old.is_set_aside(a.group)).map(|a| (a.record(), None));
         let unserved = old.unserved().map(|u| (u.record.clone(), Some((u.why.clone(), u.known))));
         for (record, why) in served.chain(unserved).filter(|(r, _)| r.is_on(me)) {
@@ -71,11 +101,19 @@ impl Meta {
                 io.out.push(Output::Give(group, Input::Remove(group, Box::new(|| {}))));
             }
         }
+        let was_forgetful = self.assets.is_forgetful();
+        if was_forgetful {
+            self.set_forgotten_aside(io, &old);
+        }
+        self.assets.is_whole();
         for asset in self.assets.all().iter().filter(|a| !old.knows(a.group)) {
             self.begin(io, asset, Box::new(|| {}));
         }
         let members = |a: &Asset| (a.members.clone(), a.wanted.clone(), a.leaving.clone());
-        let moved = |a: &&Asset| old.get(a.group).is_some_and(|old| members(old) != members(a));
+        let moved = |a: &&Asset| {
+            old.get(a.group)
+                .is_some_and(|old| members(old) != members(a) || was_forgetful && a.is_shared())
+        };
         let here = |a: &&Asset| a.is_on(me) || old.get(a.group).is_some_and(|old| old.is_on(me));
         let groups = |r: &mut Registry| -> Vec<u64> {
             r.all().filter(moved).filter(here).map(|a| a.group).collect()

@@ -15,7 +15,7 @@ pub(crate) fn replica_of(id: u64, group: &Group, offer: Option<&Offer>) -> Repli
     Replica {
         id,
         term: state.term,
-        vote: state.vote,
+        vote: if makes(Mistake::VoteRecycled) { 0 } else { state.vote },
         index: offer.map_or(group.applied_index(), |o| o.index),
         voters: members.voters.clone(),
         outgoing: members.voters_outgoing.clone(),

@@ -4,13 +4,13 @@
 
 use super::Recovering;
 use crate::assets::{AssetChange, Logged, META_GROUP, Replica};
-use crate::loss::Loss;
+use crate::identity::Identity;
 use crate::place::Place;
 use bytes::Bytes;
-use gust_jetstream::registry::{FOUNDER, made_at};
+use gust_jetstream::registry::{FOUNDER, made_at, server_of};
 use gust_raft::eraftpb::ConfState;
 use gust_raft::{EntryKind, LogWrite, Restored};
-use gust_storage::wal::{Lsn, WalRecord};
+use gust_storage::wal::{Lsn, RecoveryReport, WalRecord};
 
 /// See the module documentation.
 #[derive(Default)]
@@ -23,6 +23,10 @@ pub(crate) struct Council {
     changed: Option<u64>,
     /// The members as the snapshot has them, and as of which index.
     kept: Option<(u64, ConfState)>,
+    /// There is no snapshot, and the log does not begin with the first entry.
+    is_lost: bool,
+    /// It had other members, though nothing says which any more.
+    had_others: bool,
 }
 
 impl Council {
@@ -39,7 +43,25 @@ impl Council {
         let (term, vote) = (r.term, r.vote);
         let kept = Some((r.index, members));
         let restored = Restored { term, vote, members: kept.clone(), ..<_>::default() };
-        Self { restored, replica: r.id, changed: None, kept }
+        Self { restored, replica: r.id, kept, ..Self::default() }
+    }
+
+    /// Without a snapshot. `replica`: what the files of streams with replicas name this server; 0:
+    /// there are none.
+    pub(super) fn lost(replica: u64) -> Self {
+        Self { replica, is_lost: true, had_others: replica > 0, ..Self::default() }
+    }
+
+    /// The files of a stream are those of this `member`, whose name tells which server this is.
+    pub(super) fn learn(&mut self, member: u64) {
+        if self.replica == 0 && member > 0 {
+            (self.replica, self.had_others) = (server_of(member), true);
+        }
+    }
+
+    /// What it has to get from the other members although the log has no gap.
+    pub(super) fn lacks(&self) -> Option<&'static str> {
+        (self.is_lost && self.had_others).then_some("its snapshots in meta/ are missing or damaged")
     }
 
     /// Whether it never had others, not even some that only listened.
@@ -50,6 +72,7 @@ impl Council {
         };
         let members = self.restored.members.as_ref();
         self.replica <= FOUNDER
+            && !self.had_others
             && self.changed.is_none()
             && members.is_none_or(|(_, members)| only(members))
     }
@@ -67,7 +90,7 @@ impl Council {
 
     /// Whether nobody else has a say, as far as the members are known.
     fn is_alone(&self) -> bool {
-        let Some((_, members)) = &self.restored.members else { return true };
+        let Some((_, members)) = &self.restored.members else { return !self.had_others };
         members.voters == [self.replica] && members.voters_outgoing.is_empty()
     }
 
@@ -93,6 +116,7 @@ impl Recovering {
             WalRecord::Entry { term, index, commit, kind, data, .. } => {
                 let last = self.council.last().max(self.registry.index());
                 self.changes.1.entry(last, index, lsn);
+                self.council.is_lost &= index > 1;
                 let kind = EntryKind::from_u8(kind).unwrap_or(EntryKind::Normal);
                 if kind != EntryKind::Normal {
                     self.council.changed.get_or_insert(index);
@@ -122,12 +146,33 @@ impl Recovering {
         self.settle(self.council.committed());
     }
 
+    /// A server with routes whose registry is lost must not take itself for one that was always
+    /// alone: it would found a second cluster, or vote without what it has promised.
+    pub(super) fn miss_registry(&mut self, identity: &Identity, report: &RecoveryReport) {
+        let was_used = !self.logged.is_empty() || !self.streams.is_empty();
+        let founded_alone =
+            identity.promise.cluster().is_some_and(|c| c.members == [identity.node]);
+        let is_damaged = !report.gaps.is_empty() || self.lacks_changes();
+        let is_blank = self.council.replica == 0 && identity.promise.cluster().is_some();
+        let council = &mut self.council;
+        council.had_others |= is_damaged && is_blank && !founded_alone;
+        council.had_others |=
+            council.is_lost && was_used && !(founded_alone && council.was_alone());
+    }
+
+    /// Whether a loss of the registry is noted, and not accepted.
+    pub(super) fn lacks_changes(&self) -> bool {
+        self.losses.iter().any(|l| l.group == META_GROUP && !l.accepted)
+    }
+
     /// A registry that lacks changes must not decide on others: what is missing may have been
     /// confirmed to who leads.
     pub(super) fn doubt(&self, place: Place, council: &Council) -> Place {
-        let is_open = |l: &Loss| l.group == META_GROUP && !l.accepted;
         match place {
-            Place::Member { replica, voters } if self.losses.iter().any(is_open) => {
+            _ if council.had_others && self.lacks_changes() => {
+                Place::Forgetful { replica: council.replica, has_vote: true }
+            }
+            Place::Member { replica, voters } if self.lacks_changes() => {
                 let known = council.restored.members.as_ref();
                 let all = known.map_or(&voters, |(_, members)| &members.voters);
                 let has_vote = all.contains(&replica);

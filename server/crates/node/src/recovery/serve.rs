@@ -46,6 +46,8 @@ impl Recovering {
         end: Lsn,
     ) -> Result<(Vec<Member<A>>, Registry), String> {
         self.tell_damage();
+        // Members are not changed by a registry that lacks changes.
+        let known = if self.lacks_changes() { 0 } else { self.registry.index() };
         let mut members = Vec::new();
         for (group, mut found) in self.streams {
             let config = Arc::new(found.stream.config().clone());
@@ -54,7 +56,7 @@ impl Recovering {
                 self.registry.set_config(group, config.clone());
             }
             let placement = self.registry.get(group);
-            let placement = placement.and_then(|a| Placement::of(a, me, self.registry.index()));
+            let placement = placement.and_then(|a| Placement::of(a, me, known));
             // Only a registry that lacks changes names another one than its files.
             let placement = placement.filter(|p| found.id.is_none_or(|id| id == 0 || id == p.me));
             if found.id.is_none() && placement.as_ref().is_some_and(|p| p.founders != [p.me]) {
@@ -99,7 +101,7 @@ impl Recovering {
     }
 }
 
-pub(super) fn tell_unserved(record: &AssetRecord, stream: &str, why: &str) {
+pub(crate) fn tell_unserved(record: &AssetRecord, stream: &str, why: &str) {
     let account = &record.account;
     if is_shared(&record.members) {
         return tracing::warn!(

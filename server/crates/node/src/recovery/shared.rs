@@ -4,6 +4,7 @@
 use super::serve::tell_unserved;
 use super::{AWAY, Found, Recovering, SHARED};
 use crate::assets::{Asset, Registry};
+use crate::loss::FORGOTTEN;
 use crate::member::settings;
 use bytes::Bytes;
 use gust_jetstream::registry::made_at;
@@ -99,6 +100,39 @@ impl Recovering {
             let known = named_as_of(&self.registry, self.named.get(&group).copied());
             self.registry.set_aside_as_of(group, why, known);
         }
+    }
+
+    /// With a registry that lacks changes only those replicas go on whose files are the ones it
+    /// names. Of others nobody knows what they have promised.
+    pub(super) fn doubt_replicas(&mut self, server: u64) {
+        let id = |group: u64| self.streams.get(&group).and_then(|found| found.id);
+        let is_doubtful = |a: &&Asset| {
+            a.is_shared()
+                && !self.registry.is_set_aside(a.group)
+                && match self.streams.get(&a.group) {
+                    Some(found) => {
+                        found.id.is_some_and(|id| id > 0 && a.member_on(server) != Some(id))
+                    }
+                    None => a.is_on(server),
+                }
+        };
+        let doubtful = self.registry.all().filter(is_doubtful).map(|a| (a.group, id(a.group)));
+        for (group, id) in doubtful.collect::<Vec<_>>() {
+            self.streams.remove(&group);
+            self.unused.remove(&group);
+            let known = named_as_of(&self.registry, id);
+            self.registry.set_aside_as_of(group, FORGOTTEN.to_owned(), known);
+        }
+    }
+
+    /// Streams with records in the log that have no replica here any more.
+    pub(super) fn moved_away(&self, server: u64) -> Vec<u64> {
+        let is_elsewhere = |group: &u64| {
+            server > 0
+                && !self.streams.contains_key(group)
+                && self.registry.get(*group).is_some_and(|a| a.is_shared() && !a.is_on(server))
+        };
+        self.logged.iter().copied().filter(is_elsewhere).collect()
     }
 
     /// The replicas of a stream are to be others: this server may get one.

@@ -24,7 +24,7 @@ impl Recovering {
     /// they were never served, they are what a crash has left. With `lax` a power cut may
     /// have taken the end of the log, and nobody is told of that.
     pub(super) fn adopt_unrecorded(&mut self, report: &RecoveryReport, lax: bool) {
-        let lost = !report.gaps.is_empty();
+        let lost = !report.gaps.is_empty() || self.lacks_changes();
         let places = self.places.take().unwrap_or_else(|| adopt::places(&self.stores.disk));
         // Of two with one name the younger counts.
         let groups: Vec<u64> = places.keys().rev().copied().collect();
@@ -51,6 +51,7 @@ impl Recovering {
                 tracing::warn!("JetStream: {dir} belongs to no stream and is left alone");
             }
             Ok(mut o) => {
+                self.council.learn(o.replica);
                 if o.record.members.is_empty() && self.council.replica > FOUNDER {
                     // Alone it is where its files are.
                     o.record.members = vec![self.council.replica];
