@@ -9,12 +9,13 @@
 //! - [`oracle`] and [`naive`]: the judge,
 //! - [`liar`]: a disk that breaks its word, and [`gust_node::mistake`]: a node that does
 //!   so, to prove that the judge notices,
-//! - [`cluster`]: three nodes that have one stream in common,
+//! - [`cluster`]: five such nodes on a hostile network, and [`invariant`]: their judge,
 //! - [`rng`], [`trace`].
 
 pub mod client;
 pub mod cluster;
 pub mod config;
+pub mod invariant;
 pub mod liar;
 pub mod naive;
 pub mod oracle;

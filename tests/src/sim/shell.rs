@@ -10,10 +10,10 @@ use gust_jetstream::config::taker::Taker;
 use gust_jetstream::effect::{Effect, Interest, Outgoing};
 use gust_jetstream::registry::{count_of, server_of};
 use gust_jetstream::stream::{Facts, Stream, Token};
-use gust_node::assets::{Asset, AssetChange, Assets, Logged, META_GROUP, Registry};
+use gust_node::assets::{Asset, AssetChange, Assets, Logged, META_GROUP, Registry, Server};
 use gust_node::engine::{Engine, Input, Next};
-use gust_node::io::{Account, Around, Io, Job, JobDone, Output, Outputs, Submission};
-use gust_node::loss::Loss;
+use gust_node::io::{Account, Around, Io, Job, JobDone, Output, Outputs};
+use gust_node::loss::{Loss, Losses};
 use gust_node::member::{CallResult, Trip};
 use gust_node::recovery::{self, Host, Recovered, Settings};
 use gust_node::store::{self, Stores};
@@ -21,13 +21,13 @@ use gust_node::{Lane, Member, Room};
 use gust_raft::eraftpb::Message;
 use gust_raft::{Committed, Ticket};
 use gust_storage::store::file::{FileStore, Upkeep};
-use gust_storage::wal::Lsn;
 use std::cell::RefCell;
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 
+mod log;
+mod member;
 mod others;
 
 /// Engines of a node.
@@ -58,9 +58,14 @@ impl Account for Everybody {
     }
 }
 
+/// Group, index and term of an entry.
+pub type EntryId = (u64, u64, u64);
+
 /// What comes out of a node.
 #[derive(Debug)]
 pub enum Event {
+    /// These entries are synced in the log.
+    Synced(Vec<EntryId>),
     /// An entry is durable and committed; before its effects.
     Committed(u64, Committed),
     /// A message to clients.
@@ -79,6 +84,10 @@ pub enum Line {
     Raft(u64, Box<Message>),
     /// It wants a change of the registry.
     Propose(Bytes),
+    /// It wants to be in the cluster.
+    Ask(Server),
+    /// The other one is.
+    Welcome(Server),
     /// It wants the files of a stream.
     Copy {
         /// The stream.
@@ -95,8 +104,8 @@ pub enum Line {
     },
 }
 
-/// Whose a submission to the log is: shard and tickets.
-type Whose = (usize, Vec<(u64, Ticket)>);
+/// Whose a submission to the log is: shard and tickets, and the entries in it.
+type Whose = (usize, Vec<(u64, Ticket)>, Vec<EntryId>);
 
 /// Work that threads do in the server.
 enum Work {
@@ -152,6 +161,11 @@ pub struct Shell {
     pub assets: Arc<Assets>,
     stores: Arc<Stores>,
     lane: Lane<Whose>,
+    /// Something came for the lane since it appended.
+    has_submitted: bool,
+    losses: Losses,
+    /// Bytes that streams have booked as waiting.
+    pub backlog: i64,
     work: VecDeque<Work>,
     /// Streams that something leads to.
     bound: BTreeSet<u64>,
@@ -186,7 +200,8 @@ impl Host<Everybody> for Replay {
     }
 }
 
-fn shard_of(group: u64) -> usize {
+/// The engine that has a group.
+pub fn shard_of(group: u64) -> usize {
     count_of(group) as usize % SHARDS
 }
 
@@ -194,6 +209,8 @@ impl Shell {
     /// Starts a node from its disk. With it comes what it says of damage.
     pub fn start(settings: Settings, rng: Rng) -> Result<(Shell, Vec<String>), String> {
         let (stores, now) = (settings.stores.clone(), settings.now);
+        // Replicas write a block for each answer.
+        let checkpoint_bytes = CHECKPOINT_BYTES * if settings.clustered { 8 } else { 1 };
         let mut replay = Replay { account: Arc::new(Everybody), events: VecDeque::new() };
         let Recovered { members, unused, assets, meta, losses, notes, wal, report, .. } =
             recovery::open(settings, &mut replay)?;
@@ -208,9 +225,12 @@ impl Shell {
             inbox: (0..SHARDS).map(|_| VecDeque::new()).collect(),
             again: vec![true; SHARDS],
             outputs: Outputs::observed(),
+            losses: Losses::new(losses, &assets),
+            has_submitted: false,
+            backlog: 0,
             assets,
             stores,
-            lane: Lane::new(wal, CHECKPOINT_BYTES),
+            lane: Lane::new(wal, checkpoint_bytes),
             work: VecDeque::new(),
             bound: BTreeSet::new(),
             events: replay.events,
@@ -241,14 +261,6 @@ impl Shell {
                 self.step(shard_of(group), now, |e, io| e.input(io, visit));
             }
         }
-    }
-
-    /// What a stream's replica knows of the others, and what the registry wants.
-    pub fn standing(&self, group: u64) -> String {
-        let applied = self.stream(group).map(|s| (s.applied(), s.poisoned()));
-        let asset = self.assets.get(group).map(|a| (a.members, a.wanted, a.leaving));
-        let leader = self.assets.home_of(group, asset.as_ref().map_or(&[], |a| &a.0), &[]);
-        format!("at {applied:?}, led by {leader}; members {asset:?}")
     }
 
     /// A stream, unless it is away on an errand or gone.
@@ -354,12 +366,8 @@ impl Shell {
             Output::Unbind { group, .. } => {
                 self.bound.remove(&group);
             }
-            Output::Log(Submission { records, tickets }) if self.fenced.is_none() => {
-                match records.first().is_some_and(|r| r.group() == META_GROUP) {
-                    true => self.lane.submit_first(records, (shard, tickets)),
-                    false => self.lane.submit(records, (shard, tickets)),
-                }
-            }
+            Output::Log(submission) => self.submit(shard, submission),
+            Output::Waits { change, .. } => self.backlog += change,
             Output::Give(group, input) => self.send(group, input),
             Output::Job { group, job } => self.work.push_back(Work::Job(group, job)),
             Output::Away(trip) => self.work.push_back(Work::Away(shard, trip)),
@@ -373,19 +381,19 @@ impl Shell {
                 self.work.push_back(Work::Tidy(group));
             }
             Output::Floor { group, lsn } => self.lane.set_floor(group, lsn),
-            Output::Founded(group) => self.change(AssetChange::Founded { group }),
+            Output::Founded(group) if self.assets.decide(|r| r.is_founding(group)) => {
+                self.change(AssetChange::Founded { group })
+            }
             Output::GiveWay => self.lane.give_way(),
             Output::Committed(META_GROUP, entry) => {
                 let change = Logged::decode(&entry.data).map(|logged| logged.change);
                 if let Ok(AssetChange::Deleted { group }) = change {
                     self.events.push_back(Event::Deleted(group));
                 }
+                self.events.push_back(Event::Committed(META_GROUP, entry));
             }
             Output::Committed(group, entry) => {
                 self.events.push_back(Event::Committed(group, entry));
-            }
-            Output::Log(Submission { tickets, .. }) => {
-                self.inbox[shard].push_back(Input::Lost(tickets));
             }
             others => self.execute_among_nodes(others),
         }
@@ -407,6 +415,7 @@ impl Shell {
             Output::Settled { group, members } => {
                 self.change(AssetChange::Settled { group, members });
             }
+            Output::Welcome(server) => self.lines.push_back((0, Line::Welcome(server))),
             Output::Renew { group, member } => self.change(AssetChange::Renewed { group, member }),
             Output::Missed { group, member } if self.assets.decide(|r| r.is_set_aside(group)) => {
                 self.change(AssetChange::Renewed { group, member });
@@ -445,74 +454,6 @@ impl Shell {
 
     fn change(&mut self, change: AssetChange) {
         self.send(META_GROUP, Input::Change(change, Box::new(|| {})));
-    }
-
-    // ---- the log ----
-
-    /// Appends what was submitted to the log and looks after its files.
-    pub fn append(&mut self) {
-        if self.fenced.is_some() {
-            return;
-        }
-        if let Err(e) = self.lane.write() {
-            return self.fence(e);
-        }
-        if let Err(e) = self.lane.recycle()
-            && self.lane.wal().is_fenced()
-        {
-            return self.fence(e);
-        }
-        while let Some(mut relief) = self.lane.wants_relief() {
-            relief.run();
-            self.lane.relieved(relief);
-        }
-        if let Some(mut job) = self.lane.wants_spare() {
-            // Without one the log goes on as far as it can.
-            let _ = job.run();
-            self.lane.add_spare(job);
-        }
-    }
-
-    /// Syncs the log.
-    pub fn sync(&mut self) {
-        let done = match self.lane.sync() {
-            Ok(done) => done,
-            Err(e) => return self.fence(e),
-        };
-        for (shard, tickets) in done.whose {
-            self.inbox[shard].push_back(Input::Durable(tickets, done.end));
-        }
-    }
-
-    fn fence(&mut self, why: impl Display) {
-        self.fenced.get_or_insert(why.to_string());
-        for (shard, tickets) in self.lane.abandon() {
-            self.inbox[shard].push_back(Input::Lost(tickets));
-        }
-    }
-
-    /// Vouches for the end of the log.
-    pub fn mark_idle(&mut self) {
-        if self.fenced.is_none()
-            && let Err(e) = self.lane.idle()
-        {
-            self.fence(e);
-        }
-    }
-
-    /// Whether the log found no room when it looked last.
-    pub fn is_full(&self) -> bool {
-        self.lane.is_full()
-    }
-
-    /// Where the log ends.
-    pub fn log_end(&self) -> Lsn {
-        self.lane.wal().next_lsn()
-    }
-
-    /// Bytes a recovery would read now.
-    pub fn log_bytes(&self) -> u64 {
-        self.lane.wal().live_bytes()
     }
 
     // ---- the disk ----

@@ -2,6 +2,9 @@
 //! demand, as text.
 
 use std::fmt;
+use tracing::field::Field;
+use tracing::subscriber::DefaultGuard;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -46,5 +49,20 @@ impl fmt::Write for Trace {
             self.hash = (self.hash ^ u64::from(b)).wrapping_mul(0x0000_0100_0000_01b3);
         }
         Ok(())
+    }
+}
+
+/// Until the result is dropped, what nodes log on this thread goes to stderr.
+pub fn print_log() -> DefaultGuard {
+    tracing::subscriber::set_default(tracing_subscriber::registry().with(Printer))
+}
+
+struct Printer;
+
+impl<S: tracing::Subscriber> Layer<S> for Printer {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        if !event.metadata().target().contains("raft") {
+            event.record(&mut |_: &Field, text: &dyn fmt::Debug| eprintln!("{:18}| {text:?}", ""));
+        }
     }
 }

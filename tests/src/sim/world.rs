@@ -576,6 +576,7 @@ impl World {
                     }
                     continue;
                 }
+                Event::Synced(_) => continue,
                 Event::Deleted(g) => {
                     self.forget(g);
                     continue;

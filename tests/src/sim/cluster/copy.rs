@@ -1,143 +1,135 @@
-//! Copying the stream's files from node to node, frame by frame, while everything goes on.
+//! Carrying the files of streams from node to node, frame by frame, while everything goes on.
 
-use super::{Cluster, Line};
+use super::node::Thread;
+use super::{Action, Cluster, MS, Step};
+use crate::sim::invariant::{Verdict, Violation};
+use crate::sim::shell::Line;
 use gust_cluster::frame::{Kind, Next, next};
 use gust_cluster::view::{MOST_PAGES, Piece, ViewEnd, ViewId};
 use gust_jetstream::config::StreamConfig;
-use gust_node::assets::AssetRecord;
+use gust_node::assets::Asset;
 use gust_node::copied::incoming;
-use gust_node::fetch::Fetch;
+use gust_node::fetch::{Fetch, Whole};
 use gust_node::store;
-use gust_storage::disk::Disk;
+use std::collections::BTreeMap;
 
-/// Files that are on their way to a node.
-pub(super) struct Coming {
+/// The copies that arrive at a node, by group.
+#[derive(Default)]
+pub(super) struct Copies {
+    running: BTreeMap<u64, Running>,
+    /// What attempts have brought that did not come to an end.
+    kept: BTreeMap<u64, Whole>,
+}
+
+struct Running {
     id: ViewId,
+    asset: Asset,
     fetch: Fetch,
+    /// When the other node answered last.
+    heard: i64,
 }
 
 impl Cluster {
-    fn stream_record(&self) -> Option<(AssetRecord, StreamConfig)> {
-        let asset = self.asset.as_ref()?;
-        Some((asset.record(), StreamConfig::clone(&asset.config)))
+    /// Node `at` wants the files that `from` shows.
+    pub(super) fn begin_copy(&mut self, at: usize, from: usize, id: ViewId) {
+        self.note(format_args!("node {at} copies {} from node {from}", id.group));
+        let node = &mut self.nodes[at];
+        let asset = node.shell.as_ref().and_then(|shell| shell.assets.get(id.group));
+        let Some(asset) = asset.filter(|_| !node.copies.running.contains_key(&id.group)) else {
+            return self.with(at, |shell| shell.arrived(id.group, None));
+        };
+        let whole = node.copies.kept.remove(&id.group).unwrap_or_default();
+        let fetch = Fetch::new(incoming(&asset.record(), &asset.config), id, whole);
+        self.ask_on(at, from, Running { id, asset, fetch, heard: self.now });
     }
 
-    fn say(&mut self, from: usize, to: usize, encode: impl FnOnce(&mut Vec<u8>)) {
+    fn ask_on(&mut self, at: usize, from: usize, mut copy: Running) {
         let mut frame = Vec::new();
-        encode(&mut frame);
-        self.links.entry((from, to)).or_default().push_back(Line::Files(frame));
-    }
-
-    /// `from` wants the files that `to` shows.
-    pub(super) fn ask_for_files(&mut self, (from, to): (usize, usize), id: ViewId) {
-        self.note(format_args!("node {from} copies the stream of node {to}"));
-        let Some((record, config)) = self.stream_record() else { return };
-        let whole = std::mem::take(&mut self.nodes[from].whole);
-        let fetch = Fetch::new(incoming(&record, &config), id, whole);
-        self.nodes[from].coming = Some(Coming { id, fetch });
-        self.ask_on(from, to);
-    }
-
-    fn ask_on(&mut self, from: usize, to: usize) {
-        let mut frames = Vec::new();
-        if let Some(coming) = &mut self.nodes[from].coming {
-            let mut ask = || {
-                let mut frame = Vec::new();
-                coming.fetch.ask(&mut frame).then_some(frame)
-            };
-            frames.extend(std::iter::from_fn(&mut ask));
+        while copy.fetch.ask(&mut frame) {
+            self.send(at, from, Line::Files(std::mem::take(&mut frame)));
         }
-        frames.into_iter().for_each(|frame| self.say(from, to, |out| out.extend(frame)));
+        self.nodes[at].copies.running.insert(copy.id.group, copy);
     }
 
-    /// What a node asked for, or the answer, will not come.
-    pub(super) fn give_up_copy(&mut self, at: usize) {
-        let Some(coming) = self.nodes[at].coming.take() else { return };
-        self.nodes[at].whole = coming.fetch.into_whole();
-        if let Some(shell) = &mut self.nodes[at].shell {
-            shell.arrived(coming.id.group, None);
+    /// Ends the copies of a node that had no answer `since`.
+    pub(super) fn give_up_copies(&mut self, at: usize, since: i64) {
+        let silent = self.nodes[at].copies.running.extract_if(.., |_, copy| copy.heard < since);
+        for (_, copy) in silent.collect::<Vec<_>>() {
+            self.give_up_copy(at, copy, "no answer");
         }
     }
 
-    /// `to` gets a frame about files.
-    pub(super) fn hand_files(
-        &mut self,
-        (from, to): (usize, usize),
-        frame: &[u8],
-    ) -> Result<(), String> {
-        let most = 2 * MOST_PAGES as usize;
-        let Ok(Next::Frame(Some(frame), _)) = next(frame, most) else {
-            return Err("a frame cannot be read".to_owned());
+    fn give_up_copy(&mut self, at: usize, copy: Running, why: &str) {
+        let group = copy.id.group;
+        self.note(format_args!("node {at} gives up its copy of {group}: {why}"));
+        self.nodes[at].copies.kept.insert(group, copy.fetch.into_whole());
+        self.with(at, |shell| shell.arrived(group, None));
+    }
+
+    /// Node `at` gets a frame about files.
+    pub(super) fn take_files(&mut self, from: usize, at: usize, frame: &[u8]) -> Verdict {
+        let malformed = || Violation::new("runs", format!("node {from} sent a malformed frame"));
+        self.read_frame(from, at, frame).ok_or_else(malformed)?;
+        self.observe(at, Thread::Ticker)
+    }
+
+    fn read_frame(&mut self, from: usize, at: usize, frame: &[u8]) -> Option<()> {
+        let Ok(Next::Frame(Some(frame), _)) = next(frame, 2 * MOST_PAGES as usize) else {
+            return None;
         };
         let mut room = Vec::new();
-        let body = frame.body(&mut room).map_err(|e| e.to_string())?;
-        let wrong = || format!("{:?} is malformed", frame.kind);
+        let body = frame.body(&mut room).ok()?;
+        let id = ViewId::read(body.get(..16)?)?;
         match frame.kind {
-            Kind::ViewRequest => self.show((to, from), ViewId::read(body).ok_or_else(wrong)?, None),
-            Kind::PagesRequest => {
-                let piece = Piece::read(body).ok_or_else(wrong)?;
-                self.show((to, from), piece.id, Some(piece));
-            }
-            Kind::ViewEnd => {
-                let id = ViewEnd::read(body).ok_or_else(wrong)?.id;
-                if self.nodes[to].coming.as_ref().is_some_and(|c| c.id == id) {
-                    self.give_up_copy(to);
-                }
-            }
-            _ => {
-                let id = body.get(..16).and_then(ViewId::read).ok_or_else(wrong)?;
-                if self.nodes[to].coming.as_ref().is_some_and(|c| c.id == id) {
-                    self.fetched((to, from), body)?;
+            Kind::ViewRequest => self.show(at, from, id, None),
+            Kind::PagesRequest => self.show(at, from, id, Some(Piece::read(body)?)),
+            kind => {
+                let running = &mut self.nodes[at].copies.running;
+                let copy = running.extract_if(.., |_, copy| copy.id == id).next();
+                match (copy, kind) {
+                    (Some((_, copy)), Kind::ViewEnd) => self.give_up_copy(at, copy, "it is gone"),
+                    (Some((_, copy)), _) => self.fetched(at, from, copy, body),
+                    (None, _) => {}
                 }
             }
         }
-        Ok(())
+        Some(())
     }
 
     /// `at` answers `to`.
-    fn show(&mut self, (at, to): (usize, usize), id: ViewId, piece: Option<Piece>) {
-        let (now, is_list) = (self.now, piece.is_none());
-        let Some((record, config)) = self.stream_record() else { return };
-        let dir = store::dir(&record.account, &config.name, record.group);
-        let disk = self.nodes[at].disk.clone();
-        let shell = self.nodes[at].shell.as_mut();
-        let shown = shell.and_then(|s| s.view(id.group, id.view, is_list, now));
+    fn show(&mut self, at: usize, to: usize, id: ViewId, piece: Option<Piece>) {
+        let node = &mut self.nodes[at];
+        let Some(shell) = &mut node.shell else { return };
+        let Some(asset) = shell.assets.get(id.group) else { return };
+        let dir = store::dir(&asset.account, &asset.config.name, asset.group);
+        let shown = shell.view(id.group, id.view, piece.is_none(), self.now + node.skew);
         let mut answer = Vec::new();
         let done = shown.is_some_and(|shown| match piece {
-            Some(piece) => shown.put_piece((&disk, &dir), piece, &mut answer).is_ok(),
-            None => shown.put_list((&disk, &dir), id, &mut answer).is_ok(),
+            Some(piece) => shown.put_piece((&node.disk, &dir), piece, &mut answer).is_ok(),
+            None => shown.put_list((&node.disk, &dir), id, &mut answer).is_ok(),
         });
         if !done {
             answer.clear();
             ViewEnd { id, is_gone: true }.put(&mut answer);
         }
-        self.say(at, to, |out| out.extend(answer));
+        self.send(at, to, Line::Files(answer));
     }
 
     /// `at` takes an answer of `from` in, and asks on.
-    fn fetched(&mut self, (at, from): (usize, usize), body: &[u8]) -> Result<(), String> {
-        let Some((record, config)) = self.stream_record() else { return Ok(()) };
-        let disk = self.nodes[at].disk.clone();
-        let Some(coming) = &mut self.nodes[at].coming else { return Ok(()) };
-        if let Err(why) = coming.fetch.take(&disk, body) {
-            self.give_up_copy(at);
-            // The node has no replica any more, or another one.
-            let is_over = disk.list(&incoming(&record, &config)).is_err();
-            let fits = disk.is_off() || is_over;
-            return if fits { Ok(()) } else { Err(format!("node {at} copies: {why}")) };
+    fn fetched(&mut self, at: usize, from: usize, mut copy: Running, body: &[u8]) {
+        if let Err(why) = copy.fetch.take(&self.nodes[at].disk, body) {
+            return self.give_up_copy(at, copy, &why);
         }
-        let is_done = coming.fetch.is_done();
-        self.ask_on(at, from);
-        if is_done {
-            self.nodes[at].coming = None;
-            if !self.is_calm && self.rng.one_in(4) {
-                // While the files are put in their place, or before the log knows.
-                disk.crash_at(disk.ops() + 1 + self.rng.below(60));
-            }
-            if let Some(shell) = &mut self.nodes[at].shell {
-                shell.arrived(record.group, Some((record, config)));
-            }
+        if !copy.fetch.is_done() {
+            return self.ask_on(at, from, Running { heard: self.now, ..copy });
         }
-        Ok(())
+        self.count("copies");
+        if !self.is_calm && self.rng.one_in(8) {
+            // While the files are put in their place: a plan would rarely hit that.
+            let cut = Action::PowerCutIn(at, 1 + self.rng.below(40));
+            self.schedule(0, Step::Begin(cut, 400 * MS));
+        }
+        let files = (copy.asset.record(), StreamConfig::clone(&copy.asset.config));
+        self.with(at, |shell| shell.arrived(copy.id.group, Some(files)));
     }
 }

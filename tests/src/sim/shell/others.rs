@@ -8,6 +8,7 @@ use gust_node::copied::Shown;
 use gust_node::engine::Input;
 use gust_node::io::Io;
 use gust_node::member::Arrived;
+use gust_raft::eraftpb::MessageType;
 use std::sync::mpsc::channel;
 
 impl Shell {
@@ -17,7 +18,22 @@ impl Shell {
             Line::Raft(group, message) => self.send(group, Input::Raft(group, *message)),
             Line::Propose(data) => self.send(META_GROUP, Input::Propose(data)),
             Line::Copied { group } => self.visit(group, move |m, _| m.was_copied(from)),
-            Line::Copy { .. } | Line::Files(_) => {}
+            Line::Ask(server) => self.send(META_GROUP, Input::Ask(server)),
+            Line::Welcome(me) if self.assets.replica() == 0 || self.assets.is_forgetful() => {
+                self.send(META_GROUP, Input::Join(me.replica, Vec::new()));
+            }
+            Line::Welcome(_) | Line::Copy { .. } | Line::Files(_) => {}
+        }
+    }
+
+    /// There is no connection for something that it says.
+    pub fn not_sent(&mut self, line: &Line) {
+        match line {
+            Line::Raft(group, m) if m.msg_type() == MessageType::MsgSnapshot => {
+                self.send(*group, Input::NotReached(*group, m.to));
+            }
+            Line::Copy { group, .. } => self.arrived(*group, None),
+            _ => {}
         }
     }
 
@@ -54,7 +70,7 @@ impl Shell {
         self.visit(group, move |m, _| m.arrived(files));
     }
 
-    fn visit(
+    pub(super) fn visit(
         &mut self,
         group: u64,
         f: impl FnOnce(&mut Member<Everybody>, &mut Io<'_, Everybody>) + Send + 'static,

@@ -9,13 +9,14 @@ use gust_node::store::Stores;
 use gust_storage::disk::hostile::HostileDisk;
 use gust_storage::disk::{Disk, OpenMode};
 use gust_storage::wal::{Replica, Wal, WalOptions, WalRecord};
-use gust_tests::sim::cluster::{Cluster, Tally};
 use gust_tests::sim::config;
 use gust_tests::sim::liar::Lie;
 use gust_tests::sim::rng::Rng;
 use gust_tests::sim::shell::{SHARDS, Shell};
 use gust_tests::sim::{Options, Summary, run, seeds};
 use std::sync::Arc;
+
+mod cluster;
 
 /// Runs a seed; a failure, or a panic, names the command that repeats it.
 fn must_hold(seed: u64, print: bool) -> Summary {
@@ -188,33 +189,4 @@ fn a_stream_with_replicas_elsewhere_is_not_served_alone() {
         matches!(&damage[..], [one] if one.contains("replicas on other servers")),
         "{damage:?}"
     );
-}
-
-/// Three nodes with one stream; repeated like [`a_node`].
-#[test]
-fn a_cluster_keeps_what_it_acknowledged() {
-    let (range, print) = seeds(0..30);
-    let mut all = Tally::default();
-    for seed in range {
-        let run = || Cluster::run(seed, 4000, print);
-        match std::panic::catch_unwind(run) {
-            Ok(Ok(tally)) => {
-                all.acked += tally.acked;
-                all.starts += tally.starts;
-                all.leaders += tally.leaders;
-                all.copies += tally.copies;
-            }
-            other => panic!(
-                "seed {seed}: {}\nrepeat: GUST_SEED={seed} cargo test -p gust-tests --test sim a_cluster",
-                match other {
-                    Ok(Err(why)) => why,
-                    _ => "panicked".into(),
-                }
-            ),
-        }
-    }
-    println!("{all:?}");
-    if !print {
-        assert!(all.acked > 1000 && all.leaders > 30 && all.copies > 3, "blind: {all:?}");
-    }
 }

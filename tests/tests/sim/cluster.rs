@@ -1,0 +1,106 @@
+//! Five nodes under faults, simulated from seeds: see `docs/testing.md`.
+
+use gust_node::mistake::Mistake;
+use gust_tests::sim::cluster::reduce::reduce;
+use gust_tests::sim::cluster::{Counters, Plan, run};
+use gust_tests::sim::seeds;
+
+/// Least counts in ten seeds, about a third of the usual ones.
+const FLOORS: [(&str, u64); 9] = [
+    ("acks", 500),
+    ("deliveries", 600),
+    ("duplicates", 10),
+    ("elections", 40),
+    ("copies", 12),
+    ("joint changes", 6),
+    ("partitions", 9),
+    ("power cuts", 20),
+    ("damaged files", 3),
+];
+
+/// Each mistake, and the invariant that has to catch it.
+const MISTAKES: [(Mistake, &str); 11] = [
+    (Mistake::VoterForgets, "no_amnesia"),
+    (Mistake::UnprovenDelete, "no_unproven_delete"),
+    (Mistake::AckUnsynced, "acked"),
+    (Mistake::ConfirmsUnsynced, "acked"),
+    (Mistake::ApplyLooksAround, "one_state"),
+    (Mistake::LeadsEarly, "one_content"),
+    (Mistake::VoteRecycled, "no_amnesia"),
+    (Mistake::SnapshotEarly, "one_state"),
+    (Mistake::LeaderStays, "liveness"),
+    (Mistake::CommitUnlogged, "no_amnesia"),
+    (Mistake::OldRegistry, "no_unproven_delete"),
+];
+
+#[test]
+fn a_cluster_keeps_its_promises_and_recovers() {
+    let (range, print) = seeds(0..30);
+    let (mut counters, mut recoveries, mut failed) = (Counters::new(), Vec::new(), Vec::new());
+    for seed in range {
+        let mut plan = Plan::draw(seed);
+        if std::env::var_os("GUST_REDUCE").is_some()
+            && let Err(violation) = run(&plan, None, false)
+        {
+            plan = reduce(plan, None, violation.invariant);
+            eprintln!("{plan}");
+        }
+        match run(&plan, None, print) {
+            Ok(outcome) => {
+                outcome.counters.iter().for_each(|(k, n)| *counters.entry(k).or_default() += n);
+                recoveries.push(outcome.recovery_ms);
+            }
+            Err(violation) => {
+                eprintln!("seed {seed}: {violation}");
+                failed.push(seed);
+            }
+        }
+    }
+    recoveries.sort_unstable();
+    let (median, most) = (recoveries.get(recoveries.len() / 2), recoveries.last());
+    eprintln!("{counters:?}; ms to recover: median {median:?}, most {most:?}");
+    assert!(
+        failed.is_empty(),
+        "seeds {failed:?} fail; for a short trace of one: GUST_SEED=n GUST_REDUCE=1 cargo test \
+         -p gust-tests --test sim a_cluster"
+    );
+    for (what, least) in FLOORS.iter().filter(|_| recoveries.len() >= 30) {
+        let count = counters.get(what).copied().unwrap_or(0);
+        assert!(10 * count >= least * recoveries.len() as u64, "blind: only {count} {what}");
+    }
+}
+
+#[test]
+fn a_plan_runs_twice_alike() {
+    for plan in [1, 1_000_003].map(Plan::draw) {
+        assert_eq!(run(&plan, None, false), run(&plan, None, false), "seed {}", plan.seed);
+    }
+}
+
+#[test]
+fn a_failing_plan_is_reduced_to_what_it_takes() {
+    let mistake = Some(Mistake::AckUnsynced);
+    let fails = |plan: &Plan| run(plan, mistake, false).is_err_and(|v| v.invariant == "acked");
+    let long = (0..20).map(Plan::draw).find(fails).expect("nothing is ever synced");
+    let short = reduce(long, mistake, "acked");
+    assert!(fails(&short) && short.actions.len() == 1, "one stream will do: {short}");
+}
+
+/// `GUST_MISTAKE=name` tries one of them.
+#[test]
+fn every_mistake_of_a_replica_is_noticed() {
+    let only = std::env::var("GUST_MISTAKE").ok();
+    let is_missed = |(mistake, invariant): &(Mistake, &str)| {
+        let is_caught = |seed: u64| {
+            let Err(violation) = run(&Plan::draw(seed), Some(*mistake), false) else {
+                return false;
+            };
+            eprintln!("{mistake:?}, seed {seed}: {violation}");
+            violation.invariant == *invariant
+        };
+        only.as_ref().is_none_or(|name| *name == format!("{mistake:?}"))
+            && !seeds(0..300).0.any(is_caught)
+    };
+    let missed: Vec<_> = MISTAKES.into_iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "{missed:?}");
+}
