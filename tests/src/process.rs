@@ -32,7 +32,10 @@ pub struct Server {
     args: Vec<String>,
     config: Option<String>,
     disk: Option<SmallDisk>,
-    before: Vec<String>,
+    /// A command that prepares what the server sees and then becomes the server.
+    pub before: Vec<String>,
+    /// The program that is started; its file is named `gust`.
+    pub binary: PathBuf,
 }
 
 /// The binary under test, built once per test run.
@@ -96,7 +99,8 @@ impl Server {
         self.disk.as_ref().expect("it was started on a small disk")
     }
 
-    fn prepare(args: &[&str], config: Option<&str>) -> Result<Server> {
+    /// As [`Server::with`], but it runs only after [`Server::launch`].
+    pub fn prepare(args: &[&str], config: Option<&str>) -> Result<Server> {
         let dir = tempfile::tempdir()?;
         let store = dir.path().join("store");
         let mut server = Server {
@@ -111,6 +115,7 @@ impl Server {
             config: config.map(ToOwned::to_owned),
             disk: None,
             before: Vec::new(),
+            binary: binary().to_owned(),
         };
         server.child.wait()?;
         Ok(server)
@@ -135,7 +140,7 @@ impl Server {
         // here, would end the process where a disk gives an error.
         let mut cmd = Command::new("sh");
         cmd.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]);
-        cmd.args(self.disk.iter().flat_map(SmallDisk::enter)).args(&self.before).arg(binary());
+        cmd.args(self.disk.iter().flat_map(SmallDisk::enter)).args(&self.before).arg(&self.binary);
         cmd.args(["-a", "127.0.0.1", "-p", "-1", "--ports_file_dir"]).arg(dir);
         if !self.config.as_deref().is_some_and(|text| text.contains("https_port")) {
             cmd.args(["-m", "-1"]);

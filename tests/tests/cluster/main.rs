@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod api;
+mod chaos;
 mod delivery;
 mod faults;
 mod members;
