@@ -40,8 +40,7 @@ if ! cmp -s tests/browser/package-lock.json "$cache/installed"; then
     cp tests/browser/package-lock.json "$cache/installed"
 fi
 if [ -z "${GUST_BINARY:-}" ]; then
-    cargo build -p gust-server || { echo "FAIL browser: gust does not build"; exit 1; }
-    GUST_BINARY="${CARGO_TARGET_DIR:-$root/target}/debug/gust"
+    GUST_BINARY=$(tests/build-server.sh) || { echo "FAIL browser: gust does not build"; exit 1; }
 fi
 export BROWSER GUST_BINARY BROWSER_PACKAGES="$cache" BROWSER_SHOTS="${BROWSER_SHOTS:-$root/target/browser}"
 exec node tests/browser/main.mjs "$@"

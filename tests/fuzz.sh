@@ -1,23 +1,27 @@
 #!/usr/bin/env bash
 # Fuzzes every target of tests/fuzz for FUZZ_SECONDS each (default 5), or the
-# targets named as arguments. Installs cargo-fuzz if it is missing; libFuzzer's
-# flags need RUSTC_BOOTSTRAP on the stable toolchain. An input that fails is
-# kept in tests/fuzz/artifacts and its command printed.
+# targets named as arguments, one on each core. An input that fails is kept in
+# tests/fuzz/artifacts and its command printed. `cargo fuzz` works there too.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export CARGO_TERM_COLOR=never RUSTC_BOOTSTRAP=1
+export CARGO_TERM_COLOR=never
 seconds=${FUZZ_SECONDS:-5}
 # Our code is safe Rust: the address sanitizer mostly costs time here.
 sanitizer=${FUZZ_SANITIZER:-none}
 out=${FUZZ_TARGET_DIR:-${CARGO_TARGET_DIR:-target}/fuzz}
 corpus=$out/corpus
 
-if ! cargo fuzz --version >/dev/null 2>&1; then
-  cargo install cargo-fuzz --locked
+# What libFuzzer is guided by. With --target, build scripts and macros stay without it.
+flags="--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-simplifycfg-branch-fold-threshold=0"
+for coverage in level=4 inline-8bit-counters pc-table trace-compares; do
+  flags+=" -Cllvm-args=-sanitizer-coverage-$coverage"
+done
+if [ "$sanitizer" != none ]; then
+  export RUSTC_BOOTSTRAP=1
+  flags+=" -Zsanitizer=$sanitizer"
 fi
 triple=$(rustc -vV | sed -n 's/^host: //p')
-cargo fuzz build --fuzz-dir tests/fuzz --target-dir "$out" --target "$triple" \
-  --sanitizer "$sanitizer"
+RUSTFLAGS=$flags cargo build --release --manifest-path tests/fuzz/Cargo.toml --target-dir "$out" --target "$triple"
 
 # As in server/crates/account/src/certificate_test.rs.
 certificate='MIICMzCCAdmgAwIBAgIUUmyErNn/XEpe7um7DoRS/ywzvM4wCgYIKoZIzj0EAwIwbzETMBEGCgmSJomT8ixkARkWA29yZzEUMBIGCgmSJomT8ixkARkWBGFjbWUxDTALBgNVBAoMBEFjbWUxDDAKBgNVBAsMA09wczEMMAoGA1UECwwDRGV2MRcwCAYDVQQLDAF6MAsGA1UEAwwEI2pvZTAeFw0yNjExMjEwMzI4MzVaFw0yNjEyMDEwMzI4MzVaMG8xEzARBgoJkiaJk/IsZAEZFgNvcmcxFDASBgoJkiaJk/IsZAEZFgRhY21lMQ0wCwYDVQQKDARBY21lMQwwCgYDVQQLDANPcHMxDDAKBgNVBAsMA0RldjEXMAgGA1UECwwBejALBgNVBAMMBCNqb2UwWTATBgcqhkjOPQIBBggqhkjOPQMBBwNCAAQbTv/ApoYskaqn3P2Ip2ImbN9g5Ro3Oy8+dMkMATlMuMux6173sllUMDhV7PKtOw99MG+VU9cDWGfT9vrowMq9o1MwUTAdBgNVHQ4EFgQU5WVB66dn6lKp23652o/NyY+4vvYwHwYDVR0jBBgwFoAU5WVB66dn6lKp23652o/NyY+4vvYwDwYDVR0TAQH/BAUwAwEB/zAKBggqhkjOPQQDAgNIADBFAiEA1sL5dBwf9yuUQqHM3Ytkp5fHYN/P+AtNsXCGFaKokcACIDbFZ25oL8/yIPV53+odJluQoo2o2eviN1PV4mHcuWTl'
@@ -102,22 +106,17 @@ seeds
 
 targets=("$@")
 [ ${#targets[@]} -gt 0 ] || mapfile -t targets < <(ls tests/fuzz/fuzz_targets | sed 's/\.rs$//')
-failed=()
-for t in "${targets[@]}"; do
-  printf '== fuzz %s\n' "$t"
-  mkdir -p "$corpus/$t" "tests/fuzz/artifacts/$t"
-  log=$out/$t.log
-  if ! "$out/$triple/release/$t" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=3000 \
-    -max_len=16384 -artifact_prefix="tests/fuzz/artifacts/$t/" -print_final_stats=1 \
-    "$corpus/$t" >"$log" 2>&1; then
-    tail -n 40 "$log"
-    printf 'repeat: %s <artifact named above>\n' "$out/$triple/release/$t"
-    failed+=("$t")
-    continue
+fuzz() {
+  local log=$out/$1.log binary=$out/$triple/release/$1
+  mkdir -p "$corpus/$1" "tests/fuzz/artifacts/$1"
+  if "$binary" -max_total_time="$seconds" -timeout=10 -rss_limit_mb=3000 -max_len=16384 \
+    -artifact_prefix="tests/fuzz/artifacts/$1/" -print_final_stats=1 "$corpus/$1" >"$log" 2>&1; then
+    printf 'ok fuzz/%s: %s inputs\n' "$1" "$(sed -n 's/.*number_of_executed_units: *//p' "$log")"
+  else
+    printf 'FAIL fuzz/%s\n%s\nrepeat: %s <artifact named above>\n' "$1" "$(tail -n 40 "$log")" "$binary"
+    return 1
   fi
-  grep -E 'number_of_executed_units' "$log" || true
-done
-if [ ${#failed[@]} -gt 0 ]; then
-  printf 'failed: %s\n' "${failed[*]}"
-  exit 1
-fi
+}
+export -f fuzz
+export out triple corpus seconds
+printf '%s\n' "${targets[@]}" | xargs -P "$(nproc)" -n 1 bash -c 'fuzz "$1"' fuzz

@@ -45,17 +45,21 @@ pub fn binary() -> &'static Path {
         if let Ok(path) = std::env::var("GUST_BINARY") {
             return path.into();
         }
-        let target = std::env::current_exe()
-            .ok()
-            .and_then(|p| Some(p.parent()?.parent()?.to_owned()))
-            .expect("the test runs from a target directory");
-        let built = Command::new(env!("CARGO"))
-            .args(["build", "-q", "-p", "gust-server"])
-            .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
-            .status()
-            .expect("cargo can be run");
-        assert!(built.success(), "the server does not build");
-        target.join("gust")
+        let mut build = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/build-server.sh"));
+        // Build scripts watch what cargo tells a test about its package: with these variables
+        // ring and all that uses it would be built again, and once more by the next command.
+        for (name, _) in std::env::vars_os() {
+            let text = name.to_string_lossy();
+            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+                build.env_remove(&name);
+            }
+        }
+        if !cfg!(debug_assertions) {
+            build.arg("--release");
+        }
+        let built = build.stderr(Stdio::inherit()).output().expect("the build can be run");
+        assert!(built.status.success(), "the server does not build");
+        String::from_utf8_lossy(&built.stdout).trim_end().into()
     })
 }
 
