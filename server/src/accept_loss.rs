@@ -1,17 +1,15 @@
 //! `gust store accept-loss`: the operator lets streams go on without what is lost.
 
 use crate::jetstream::{encryption, loss, recovery};
-use crate::load;
+use crate::{load, probe};
 use gust_config::cli::CliOptions;
 use gust_config::options::HttpOptions;
 use gust_node::assets::META_GROUP;
 use gust_node::loss::{read, write};
 use gust_storage::disk::Disk;
 use gust_storage::disk::real::{OpenError, RealDisk};
-use serde_json::Value;
 use std::fmt::Display;
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -79,25 +77,11 @@ const ELSEWHERE: &str = "Damaged messages and streams that could not be recovere
 
 /// What a running server says of its health on the monitoring port, if it has a plain one.
 fn damage(http: &HttpOptions) -> Option<String> {
-    let port = u16::try_from(http.port).ok().filter(|port| *port > 0)?;
-    let host = match http.host.as_str() {
-        "" | "0.0.0.0" | "::" => "localhost",
-        host => host,
-    };
-    let mut server = TcpStream::connect((host, port)).ok()?;
-    server.set_read_timeout(Some(WAIT)).ok()?;
-    let path = format!("{}/healthz?details=true", http.base_path.trim_end_matches('/'));
-    write!(server, "GET {path} HTTP/1.0\r\nHost: {host}\r\n\r\n").ok()?;
-    let mut answer = String::new();
-    server.take(MAX_ANSWER).read_to_string(&mut answer).ok()?;
-    let body: Value = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+    let body = probe::healthz(http, "?details=true").ok()?;
     let errors = body["errors"].as_array().map_or(&[][..], Vec::as_slice);
     let texts = errors.iter().filter_map(|e| e["error"].as_str());
     Some(texts.map(|text| format!("The server says: {text}\n")).collect())
 }
-
-/// Most that is read of its answer.
-const MAX_ANSWER: u64 = 1 << 20;
 
 fn wait(disk: &dyn Disk, groups: &[u64]) -> Result<(), String> {
     let begun = Instant::now();

@@ -2,7 +2,7 @@
 //! does (contract/core.md §3).
 
 use gust_config::cli::{self, CliOutcome};
-use gust_server::{accept_loss, command_line, config_diff, explain, run};
+use gust_server::{accept_loss, command_line, config_diff, explain, import, probe, run};
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -25,6 +25,8 @@ fn main() -> ExitCode {
         CliOutcome::Explain(request) => explain::run(&request),
         CliOutcome::AcceptLoss(options) => accept_loss::run(&options),
         CliOutcome::ConfigDiff(request) => config_diff::run(&request),
+        CliOutcome::Import(request) => import::run(&request),
+        CliOutcome::Health(target) => probe::run(&program, target.as_deref()),
         CliOutcome::Signal(request) => run::signal(&program, &request),
         CliOutcome::Run(options) => run::run(&program, &options),
     }

@@ -137,7 +137,9 @@ fn greet(server: &Server, file: Option<&str>, warnings: &[String]) {
     tell_inactive(server, &o, None);
 }
 
-fn start_shards(server: &Arc<Server>) -> Result<Vec<std::thread::JoinHandle<()>>, String> {
+pub(crate) fn start_shards(
+    server: &Arc<Server>,
+) -> Result<Vec<std::thread::JoinHandle<()>>, String> {
     let (tx, rx) = std::sync::mpsc::channel();
     let mut threads = Vec::new();
     for id in 0..server.shard_count() {

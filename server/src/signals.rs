@@ -100,7 +100,8 @@ pub fn send(request: &SignalRequest, program: &str) -> Result<(), String> {
     kill_process(process, sig).map_err(|e| format!("sending SIG{name} to process {pid}: {e}"))
 }
 
-fn pid_of(target: &str) -> Result<i32, String> {
+/// The process that an id or a pid file names.
+pub(crate) fn pid_of(target: &str) -> Result<i32, String> {
     if let Ok(pid) = target.parse() {
         return Ok(pid);
     }
@@ -110,7 +111,7 @@ fn pid_of(target: &str) -> Result<i32, String> {
 }
 
 /// The only process of that program name besides this one.
-fn only_running(program: &str) -> Result<i32, String> {
+pub(crate) fn only_running(program: &str) -> Result<i32, String> {
     let me = std::process::id() as i32;
     let mut found = Vec::new();
     for entry in std::fs::read_dir("/proc").map_err(|e| e.to_string())?.flatten() {

@@ -30,7 +30,7 @@ def server_binary():
     built = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "debug" / "gust"
     if built.exists():
         return str(built)
-    sys.exit("no server: set GUST_BINARY or run cargo build -p gust-server")
+    sys.exit("no server: set GUST_BINARY or run tests/build-server.sh")
 
 
 def reference_binary(version="2.15.1"):
@@ -73,7 +73,7 @@ def free_port():
 class Server:
     """One server on free ports with a store of its own."""
 
-    def __init__(self, binary=None, config="", jetstream=True, store=None, name="foreign"):
+    def __init__(self, binary=None, config="", jetstream=True, store=None, name="foreign", storing=""):
         self.binary = binary or server_binary()
         self.name = name
         self.dir = Path(tempfile.mkdtemp(prefix="foreign-"))
@@ -85,7 +85,7 @@ class Server:
             f"http: 127.0.0.1:{self.monitor}",
         ]
         if jetstream:
-            limits = "max_file: 100GB, max_mem: 1GB"
+            limits = f"max_file: 100GB, max_mem: 1GB\n{storing}"
             lines.append(f'jetstream {{ store_dir: "{self.store}", {limits} }}')
         self.conf = self.dir / "server.conf"
         self.conf.write_text("\n".join(lines) + "\n" + config + "\n")
@@ -152,7 +152,7 @@ class Server:
 class Cluster:
     """Servers with routes to each other, `n1` and so on. Each can end and come back."""
 
-    def __init__(self, binary=None, config="", block="", size=3):
+    def __init__(self, binary=None, config="", block="", size=3, jetstream=False):
         self.route_ports = [free_port() for _ in range(size)]
         # A pool of three, one for the system account, and those of `accounts: […]`.
         own = re.search(r"accounts: \[(.+?)\]", block)
@@ -162,7 +162,7 @@ class Cluster:
         for n, port in enumerate(self.route_ports, 1):
             cluster = f"name: C1, listen: 127.0.0.1:{port}, routes: [{routes}]\n{block}"
             whole = f"cluster {{ {cluster} }}\n{config}"
-            self.servers.append(Server(binary, whole, jetstream=False, name=f"n{n}"))
+            self.servers.append(Server(binary, whole, jetstream, name=f"n{n}"))
 
     def __enter__(self):
         try:

@@ -109,6 +109,7 @@ fn arrows() -> BTreeMap<&'static str, &'static [&'static str]> {
             "gust-trust",
             &["gust-subject", "gust-config", "gust-wire", "gust-account", "gust-edge"][..],
         ),
+        ("gust-import", &["gust-wire", "gust-storage", "gust-jetstream"][..]),
         ("gust-raft", &["gust-storage", "raft-proto"][..]),
         ("gust-jetstream", &["gust-subject", "gust-wire", "gust-storage"][..]),
         (
@@ -142,6 +143,7 @@ fn crates_use_only_what_they_may() {
         "server/crates/cluster",
         "server/crates/edge",
         "server/crates/trust",
+        "server/crates/import",
         "server/crates/jetstream",
         "server/crates/node",
         "server/crates/mqtt",

@@ -7,6 +7,8 @@ pub mod apply;
 pub mod config_diff;
 pub mod explain;
 pub mod flags;
+mod health;
+pub mod import;
 pub mod redact;
 mod store;
 pub mod usage;
@@ -32,6 +34,10 @@ pub enum CliOutcome {
     },
     /// Say what a reload would do and end with 0, 1 or 2.
     ConfigDiff(Box<config_diff::DiffRequest>),
+    /// Import streams of nats-server and end with 0 or 1.
+    Import(Box<import::ImportRequest>),
+    /// Ask the server with this process id or pid file, or the only one, whether it is healthy.
+    Health(Option<String>),
     /// Send a signal to a running server and end with 0, or with 1 and `<program>: <reason>`.
     Signal(SignalRequest),
     /// Let streams of this server go on without what its store has lost, and end.
@@ -137,6 +143,7 @@ where
     let args: Vec<String> = args.into_iter().map(Into::into).collect();
     if let (Program::Gust, [command, rest @ ..]) = (program, args.as_slice()) {
         match command.as_str() {
+            "import" => return import::parse(rest),
             "auth" => return explain::parse(rest),
             "config" => return config_diff::parse(rest),
             "store" => return store::parse(rest),
@@ -171,6 +178,7 @@ where
     }
     match command {
         Some((_, "version")) => return print(program.version()),
+        Some((_, "health")) => return health::parse(program, &parsed.rest[1..]),
         Some((_, "help")) => return print(usage::usage(program)),
         Some((word, _)) => return fail(program, &format!("unrecognized command: {word:?}")),
         None => {}

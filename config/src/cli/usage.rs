@@ -89,6 +89,15 @@ const GROUPS: [(&str, &[(&str, &str)]); 8] = [
     ),
 ];
 
+/// Commands and what they do. The manual and the completions are made from their help texts.
+const COMMANDS: &[(&str, &str)] = &[
+    ("auth explain", "Why somebody may or may not publish or subscribe"),
+    ("config diff", "What a reload would change, and what needs a restart"),
+    ("health", "Whether the server on this machine is healthy"),
+    ("import", "Copy streams from the files of a stopped nats-server"),
+    ("store accept-loss", "Let streams go on without what their store has lost"),
+];
+
 /// Width of the column with the flags.
 const WIDTH: usize = 36;
 
@@ -102,21 +111,9 @@ pub(crate) fn usage(program: Program) -> String {
     }
     if program == Program::Gust {
         text.push_str("\nCommands:\n");
-        let _ = writeln!(
-            text,
-            "    {:WIDTH$} Why somebody may or may not publish or subscribe",
-            "auth explain --help"
-        );
-        let _ = writeln!(
-            text,
-            "    {:WIDTH$} What a reload would change, and what needs a restart",
-            "config diff --help"
-        );
-        let _ = writeln!(
-            text,
-            "    {:WIDTH$} Let streams go on without what their store has lost",
-            "store accept-loss --help"
-        );
+        for (command, meaning) in COMMANDS {
+            let _ = writeln!(text, "    {:WIDTH$} {meaning}", format!("{command} --help"));
+        }
     }
     text.push('\n');
     text

@@ -26,7 +26,7 @@ use tokio::sync::mpsc;
 mod accounts;
 mod connections;
 mod health;
-mod messages;
+pub(crate) mod messages;
 mod reading;
 mod settings;
 mod streams;

@@ -7,10 +7,11 @@ use gust_config::cli::access::Access;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::rc::Rc;
 use std::time::Duration;
 
 /// Time for each step.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 /// A server that says nothing for this long waits for the handshake.
 const SILENCE: Duration = Duration::from_millis(500);
 /// Longest line or answer that is read.
@@ -26,16 +27,20 @@ impl<T: Read + Write> Wire for T {}
 pub(super) struct Peer {
     stream: BufReader<Box<dyn Wire>>,
     access: Access,
+    /// The socket below `stream`, for its timeouts.
+    socket: Rc<TcpStream>,
 }
 
 impl Peer {
     /// Connects, with TLS where it is wanted or required, and reads INFO.
     pub(super) fn connect(address: &Address, access: &Access) -> Result<(Peer, Value), String> {
         let tcp = tcp(address)?;
+        let socket = Rc::new(tcp.try_clone().map_err(text)?);
         let flagged = access.tls_ca.is_some() || access.tls_cert.is_some();
         let wanted = address.tls || access.tls_first || flagged;
         let over = |stream: Box<dyn Wire>| Peer {
             stream: BufReader::with_capacity(64 * 1024, stream),
+            socket: socket.clone(),
             access: access.clone(),
         };
         if access.tls_first || (wanted && silent(&tcp)?) {
@@ -46,6 +51,7 @@ impl Peer {
         // Without a buffer: what follows the line belongs to the handshake.
         let mut peer = Peer {
             stream: BufReader::with_capacity(1, Box::new(tcp.try_clone().map_err(text)?)),
+            socket: socket.clone(),
             access: access.clone(),
         };
         let info = peer.info().map_err(|e| match wanted {
@@ -62,9 +68,14 @@ impl Peer {
         Ok((over(Box::new(tcp)), info))
     }
 
-    fn send(&mut self, bytes: &str) -> Result<(), String> {
+    /// Lets the server be silent for so long from now on.
+    pub(super) fn set_timeout(&self, wait: Duration) -> Result<(), String> {
+        self.socket.set_read_timeout(Some(wait)).map_err(text)
+    }
+
+    fn send(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), String> {
         let stream = self.stream.get_mut();
-        stream.write_all(bytes.as_bytes()).and_then(|()| stream.flush()).map_err(text)
+        stream.write_all(bytes.as_ref()).and_then(|()| stream.flush()).map_err(text)
     }
 
     fn line(&mut self) -> Result<String, String> {
@@ -73,7 +84,8 @@ impl Peer {
         let access = &self.access;
         match read.map_err(|e| match e.kind() {
             ErrorKind::WouldBlock | ErrorKind::TimedOut => {
-                format!("the server said nothing for {} seconds", TIMEOUT.as_secs())
+                let wait = self.socket.read_timeout().ok().flatten().unwrap_or(TIMEOUT);
+                format!("the server said nothing for {} seconds", wait.as_secs())
             }
             _ => secure::explained(&e, access),
         })? {
@@ -99,7 +111,7 @@ impl Peer {
                  and what to do"
             )
         };
-        self.send(&format!("CONNECT {connect}\r\nPING\r\n"))?;
+        self.send(format!("CONNECT {connect}\r\nPING\r\n"))?;
         loop {
             // The server may also close without a word, or refuse the certificate.
             let line = self.line().map_err(|e| if e == CLOSED { refused(CLOSED) } else { e })?;
@@ -112,15 +124,21 @@ impl Peer {
         }
     }
 
-    /// The document that answers `payload` on `subject`.
+    /// The payload that answers `payload` on `subject`.
     pub(super) fn ask(
         &mut self,
         subject: &str,
         inbox: &str,
-        payload: &str,
-    ) -> Result<Value, String> {
-        let size = payload.len();
-        self.send(&format!("SUB {inbox} 1\r\nPUB {subject} {inbox} {size}\r\n{payload}\r\n"))?;
+        headers: &[u8],
+        payload: &[u8],
+    ) -> Result<Vec<u8>, String> {
+        let size = headers.len() + payload.len();
+        let publish = match headers.len() {
+            0 => format!("PUB {subject} {inbox} {size}"),
+            n => format!("HPUB {subject} {inbox} {n} {size}"),
+        };
+        let head = format!("UNSUB 1\r\nSUB {inbox} 1\r\n{publish}\r\n");
+        self.send([head.as_bytes(), headers, payload, b"\r\n"].concat())?;
         loop {
             let line = self.line()?;
             if let Some(why) = line.strip_prefix("-ERR ") {
@@ -145,10 +163,10 @@ impl Peer {
             let mut payload = vec![0; total];
             self.stream.read_exact(&mut payload).map_err(text)?;
             let body = payload.get(headers..).unwrap_or_default();
-            if body.is_empty() {
+            if body.is_empty() && headers > 0 {
                 return Err(format!("nobody answers {subject} there"));
             }
-            return serde_json::from_slice(body).map_err(|e| format!("the answer: {e}"));
+            return Ok(body.to_vec());
         }
     }
 }

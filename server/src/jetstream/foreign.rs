@@ -59,9 +59,9 @@ impl Foreign {
             tracing::error!("JetStream:   account {account}: {}{more}", shown.join(", "));
         }
         tracing::error!(
-            "JetStream: to bring them over, start nats-server with this directory and run \"nats \
-             account backup --force DIR\" for each account; then start this server with an empty \
-             store_dir and run \"nats account restore DIR\". The same way leads back"
+            "JetStream: to bring them over, give this server another store_dir and run \"gust \
+             import --from {}\" with its -c or -sd; see gust import --help",
+            root.display()
         );
     }
 }

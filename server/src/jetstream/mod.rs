@@ -33,6 +33,7 @@ pub mod slot;
 mod space;
 pub mod switch;
 pub mod visit;
+mod volatile;
 
 pub use recovery::{hand_over, start, stop};
 

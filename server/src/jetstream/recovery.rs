@@ -89,7 +89,10 @@ pub fn start(server: &Arc<Server>) -> Result<Option<Recovered>, String> {
         return Ok(None);
     }
     match open(server, &options) {
-        Ok(opened) => Ok(Some(put(server, opened, &server.rules.load()))),
+        Ok(opened) => {
+            super::volatile::warn(&store_root(&options.jetstream));
+            Ok(Some(put(server, opened, &server.rules.load())))
+        }
         Err(OpenError::Foreign(streams, root)) => {
             streams.tell(&root);
             tracing::error!("JetStream stays off on this store; all else runs");

@@ -88,7 +88,7 @@ async fn a_store_of_nats_server_is_left_alone_and_named() {
     assert_eq!(status, 503, "{body}");
     assert!(body.contains("3 streams of nats-server (accounts: $G, SHOP)"), "{body}");
     let log = server.log();
-    for said in ["account $G: ORDERS", "account SHOP: BILLS, CARTS", "nats account backup"] {
+    for said in ["account $G: ORDERS", "account SHOP: BILLS, CARTS", "gust import --from"] {
         assert!(log.contains(said), "{said}: {log}");
     }
     drop(server);

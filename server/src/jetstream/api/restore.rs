@@ -20,8 +20,8 @@ use gust_jetstream::api::request::RestoreRequest;
 use gust_jetstream::api::response::{Restore, StreamCreated};
 use gust_jetstream::config::{StorageType, StreamConfig, rights, stream_change};
 use gust_jetstream::error::{self, ApiError};
-use gust_jetstream::snapshot::{RestoreLimits, RestoreReader, SnapshotError};
-use gust_jetstream::stream::{Restoring, Stream};
+use gust_jetstream::snapshot::{CREATED_HEADER, RestoreLimits, RestoreReader, SnapshotError};
+use gust_jetstream::stream::{Restoring, Stream, headers};
 use gust_jetstream::time::Time;
 use gust_node::assets::{Asset, AssetChange};
 use gust_node::store;
@@ -299,6 +299,8 @@ impl Filling {
         booking: Booking,
     ) -> Result<Filling, Failed> {
         let now = r.now();
+        let created = headers::get(&r.message.headers, CREATED_HEADER)
+            .and_then(|text| std::str::from_utf8(text).ok()?.parse::<i64>().ok());
         let random = r.shard.rng.next();
         let asset = Asset {
             account: r.account.name.clone(),
@@ -307,7 +309,7 @@ impl Filling {
             members: r.js.cluster.iter().map(|_| r.js.assets.replica()).collect(),
             wanted: Vec::new(),
             leaving: Vec::new(),
-            created: now,
+            created: created.filter(|at| (1..now).contains(at)).unwrap_or(now),
             config: Arc::new(config),
         };
         let max_payload = r.server().options.load().limits.max_payload.max(0) as u64;

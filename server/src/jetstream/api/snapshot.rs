@@ -190,7 +190,7 @@ impl Request {
         let mut writer =
             SnapshotWriter::new(format, config, created, &state, request.chunk(), self.now());
         for (config, created, state) in &source.consumers {
-            writer.consumer(&config.name, config, *created, state);
+            writer.consumer(&config.name, config, *created, Some(state));
         }
         let (mut from, last) = (source.first_seq, source.last_seq);
         let mut lost = Vec::new();

@@ -207,10 +207,10 @@ pub(super) fn put_consumer(
     out: &mut BytesMut,
     name: &str,
     config: &ConsumerConfig,
-    state: &ConsumerSnapshot,
+    state: Option<&ConsumerSnapshot>,
     now: i64,
 ) {
-    let entry = ConsumerEntry { config: config.clone(), state: Some(state.clone()) };
+    let entry = ConsumerEntry { config: config.clone(), state: state.cloned() };
     put_entry(out, format!("consumers/{name}").as_bytes(), now, 0, b"", &to_bytes(&entry));
 }
 

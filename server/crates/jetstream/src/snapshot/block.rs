@@ -26,7 +26,7 @@ const ERASED: u64 = 1 << 63;
 const TOMBSTONE: u64 = 1 << 62;
 
 /// HighwayHash-64 of `parts` under the SHA-256 of `key`.
-pub(super) fn hash(key: &str, parts: &[&[u8]]) -> [u8; 8] {
+pub fn hash(key: &str, parts: &[&[u8]]) -> [u8; 8] {
     let sum = digest(&SHA256, key.as_bytes());
     let mut words = [0u64; 4];
     for (word, bytes) in words.iter_mut().zip(sum.as_ref().chunks_exact(8)) {
@@ -40,7 +40,7 @@ pub(super) fn hash(key: &str, parts: &[&[u8]]) -> [u8; 8] {
 }
 
 /// Reads the records of one block.
-pub(super) struct BlockReader {
+pub struct BlockReader {
     limits: RestoreLimits,
     name: String,
     key: String,
@@ -49,12 +49,14 @@ pub(super) struct BlockReader {
 
 impl BlockReader {
     /// A reader of block `index` of `stream`.
-    pub(super) fn new(limits: RestoreLimits, stream: &str, index: u64) -> BlockReader {
+    pub fn new(limits: RestoreLimits, stream: &str, index: u64) -> BlockReader {
         let name = format!("block {index}");
         BlockReader { limits, name, key: format!("{stream}-{index}"), buf: BytesMut::new() }
     }
 
-    pub(super) fn push(
+    /// Gives `sink` the records that `data` completes. Messages must be above `last_seq`, which
+    /// follows them. After an error in a record of a sound length it can go on with the next.
+    pub fn push(
         &mut self,
         data: &[u8],
         last_seq: &mut u64,
@@ -71,7 +73,13 @@ impl BlockReader {
         Ok(())
     }
 
-    pub(super) fn finish(&self) -> Result<(), SnapshotError> {
+    /// Bytes that were pushed and are not read yet.
+    pub fn unread(&self) -> usize {
+        self.buf.len()
+    }
+
+    /// Fails if the block does not end with a whole record.
+    pub fn finish(&self) -> Result<(), SnapshotError> {
         match self.buf.is_empty() {
             true => Ok(()),
             false => Err(self.bad("its last record is cut short")),

@@ -143,7 +143,7 @@ const HEAD: [u8; 2] = [22, 2];
 const MAX_ENTRIES: u64 = 16 << 20;
 
 /// Reads `o.dat`.
-pub(super) fn decode(name: &str, data: &[u8]) -> Result<ConsumerSnapshot, SnapshotError> {
+pub fn decode(name: &str, data: &[u8]) -> Result<ConsumerSnapshot, SnapshotError> {
     let bad = |why: &str| SnapshotError::malformed(format!("state of consumer {name}"), why);
     let Some(mut buf) = data.strip_prefix(&HEAD) else {
         return Err(bad("unknown magic or version"));
@@ -166,11 +166,8 @@ pub(super) fn decode(name: &str, data: &[u8]) -> Result<ConsumerSnapshot, Snapsh
             let stream = take(&mut buf).ok_or_else(short)?;
             let consumer = take(&mut buf).ok_or_else(short)?;
             let ago = take_signed(&mut buf).ok_or_else(short)?;
-            let (Some(stream_seq), Some(consumer_seq)) =
-                (floor.stream_seq.checked_add(stream), floor.consumer_seq.checked_add(consumer))
-            else {
-                return Err(bad("a pending sequence overflows"));
-            };
+            let stream_seq = floor.stream_seq.wrapping_add(stream);
+            let consumer_seq = floor.consumer_seq.wrapping_add(consumer);
             let timestamp = base.saturating_sub(ago).saturating_mul(SECOND);
             state.pending.0.insert(stream_seq, Pending { consumer_seq, timestamp });
         }
@@ -182,9 +179,8 @@ pub(super) fn decode(name: &str, data: &[u8]) -> Result<ConsumerSnapshot, Snapsh
     for _ in 0..redelivered {
         let stream = take(&mut buf).ok_or_else(short)?;
         let count = take(&mut buf).ok_or_else(short)?;
-        let seq = floor.stream_seq.checked_add(stream);
-        let seq = seq.ok_or_else(|| bad("a redelivered sequence overflows"))?;
-        state.redelivered.0.insert(seq, count);
+        // Distances wrap: a message that used up its deliveries stays listed below the floor.
+        state.redelivered.0.insert(floor.stream_seq.wrapping_add(stream), count);
     }
     Ok(state)
 }

@@ -222,7 +222,7 @@ impl Inner {
 }
 
 /// The text of a `meta.sum`.
-pub(super) fn sum(key: &str, meta: &[u8]) -> String {
+pub fn sum(key: &str, meta: &[u8]) -> String {
     HEXLOWER.encode(&hash(key, &[meta]))
 }
 

@@ -23,10 +23,22 @@ pub use consumer_state::{ConsumerSnapshot, Pending, SequencePair};
 pub use reader::{RestoreLimits, RestoreReader};
 pub use writer::{Format, SnapshotWriter};
 
+/// The parts of format 1, which are also the files of a nats-server's store.
+pub mod files {
+    pub use super::block::{BlockReader, hash};
+    pub use super::consumer_state::decode as decode_state;
+    pub use super::legacy::{ConsumerMeta, StreamMeta, sum};
+    pub use super::varint::{take, take_signed};
+}
+
 use crate::api::StreamState;
 use crate::config::ConsumerConfig;
 use bytes::Bytes;
 use gust_wire::s2::S2Error;
+
+/// Header of a restore request: when the stream was first created, ns since the epoch. Sources
+/// know their origin by that time; with a new one they take all its messages again.
+pub const CREATED_HEADER: &[u8] = b"Gust-Stream-Created";
 
 /// One thing found in a backup, in the order it must be applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,6 +118,15 @@ pub enum SnapshotError {
 }
 
 impl SnapshotError {
+    /// What is wrong, without the name of the part.
+    pub fn cause(self) -> String {
+        match self {
+            SnapshotError::Malformed { why, .. } => why,
+            SnapshotError::TooLarge { what, size, .. } => format!("{what} claims {size} bytes"),
+            other => other.to_string(),
+        }
+    }
+
     fn malformed(what: impl Into<String>, why: impl Into<String>) -> SnapshotError {
         SnapshotError::Malformed { what: what.into(), why: why.into() }
     }

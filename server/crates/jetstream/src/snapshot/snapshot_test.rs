@@ -102,7 +102,7 @@ fn write(format: Format, facts: &Facts, items: &[RestoreItem]) -> Vec<u8> {
     let now = 1_700_000_001_000_000_000;
     let mut w = SnapshotWriter::new(format, &facts.config, created, &facts.state, 1000, now);
     for c in &consumers {
-        w.consumer(&c.name, &c.config, created, &c.state.clone().unwrap_or_default());
+        w.consumer(&c.name, &c.config, created, Some(&c.state.clone().unwrap_or_default()));
     }
     for m in &messages {
         w.message(&MessageView {

@@ -31,7 +31,7 @@ pub(super) fn read(buf: &[u8]) -> Read<u64> {
 }
 
 /// Takes an unsigned varint from `buf`; `None` if there is none.
-pub(super) fn take(buf: &mut &[u8]) -> Option<u64> {
+pub fn take(buf: &mut &[u8]) -> Option<u64> {
     match read(buf) {
         Read::Is(value, n) => {
             buf.advance(n);
@@ -42,7 +42,7 @@ pub(super) fn take(buf: &mut &[u8]) -> Option<u64> {
 }
 
 /// Takes a signed varint from `buf`; `None` if there is none.
-pub(super) fn take_signed(buf: &mut &[u8]) -> Option<i64> {
+pub fn take_signed(buf: &mut &[u8]) -> Option<i64> {
     take(buf).map(unzigzag)
 }
 

@@ -76,19 +76,21 @@ impl SnapshotWriter {
         }
     }
 
-    /// Adds a consumer.
+    /// Adds a consumer; without a state it has not begun.
     pub fn consumer(
         &mut self,
         name: &str,
         config: &ConsumerConfig,
         created: Time,
-        state: &ConsumerSnapshot,
+        state: Option<&ConsumerSnapshot>,
     ) {
         match &mut self.inner {
             Inner::Archive => {
                 archive::put_consumer(&mut self.plain, name, config, state, self.now);
             }
-            Inner::Tar(tar) => tar.consumer(name, config, created, state),
+            Inner::Tar(tar) => {
+                tar.consumer(name, config, created, state.unwrap_or(&ConsumerSnapshot::default()))
+            }
         }
         self.compress(BATCH);
     }
@@ -128,6 +130,12 @@ impl SnapshotWriter {
             return Some((self.ready.split().freeze(), false));
         }
         None
+    }
+
+    /// Everything added so far that was not taken, in one piece instead of chunks.
+    pub fn flush(&mut self) -> Bytes {
+        self.compress(1);
+        self.ready.split().freeze()
     }
 
     fn compress(&mut self, at_least: usize) {
