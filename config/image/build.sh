@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the container image from a binary of the server.
+# Builds the container image from a static binary of the server, for its architecture.
 #
 #   config/image/build.sh BINARY [NAME:TAG]
 #
@@ -10,8 +10,16 @@ binary=${1:?usage: build.sh BINARY [NAME:TAG]}
 here=$(cd "$(dirname "$0")" && pwd)
 fail() { echo "build.sh: $*" >&2; exit 1; }
 
-[ -x "$binary" ] || fail "$binary is no program: build the server first, cargo build --release"
-name=${2:-gust:$("$binary" --version | cut -d' ' -f2)}
+[ -f "$binary" ] || fail "there is no $binary: config/release/build.sh builds the server"
+# A binary that needs libraries names their loader at its beginning.
+! grep -aq '/ld-' <(head -c 4096 "$binary") ||
+    fail "$binary needs libraries, and the image has none: take a static one from config/release/build.sh"
+case $(od -An -tx1 -j18 -N1 "$binary") in
+    " 3e") platform=linux/amd64 ;;
+    " b7") platform=linux/arm64 ;;
+    *) fail "$binary is no program for x86-64 or aarch64" ;;
+esac
+name=${2:-gust:$(sed -n 's/^version = "\(.*\)"/\1/p' "$here/../../Cargo.toml")}
 bundle=${CA_BUNDLE:-/etc/ssl/certs/ca-certificates.crt}
 [ -f "$bundle" ] || fail "no authorities in $bundle: install ca-certificates or set CA_BUNDLE"
 tool=${IMAGE_TOOL:-}
@@ -29,15 +37,6 @@ install -m 755 "$binary" "$context/root/usr/local/bin/gust"
 ln -s gust "$context/root/usr/local/bin/nats-server"
 install -m 644 "$bundle" "$context/root/etc/ssl/certs/ca-certificates.crt"
 echo 'gust:x:10001:10001:gust:/data:/sbin/nologin' >"$context/root/etc/passwd"
-# Names in /etc/hosts count before those of DNS.
-echo 'hosts: files dns' >"$context/root/etc/nsswitch.conf"
 
-# A static binary needs nothing else. Any other names its loader at the file's beginning, and
-# brings the few libraries it has here.
-if head -c 4096 "$binary" | grep -aq '/ld-'; then
-    libraries=$(ldd "$binary" | grep -o '/[^ ]*') || fail "$binary is not for this machine: take a static one"
-    for library in $libraries; do
-        install -D -m 755 "$library" "$context/root$library"
-    done
-fi
-"$tool" build -t "$name" -f "$here/Containerfile" "$context"
+# Only Docker's format of images has a HEALTHCHECK.
+BUILDAH_FORMAT=docker "$tool" build --platform "$platform" -t "$name" -f "$here/Containerfile" "$context"
