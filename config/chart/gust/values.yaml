@@ -18,6 +18,8 @@ preset: small
 #
 # `account` separates users and their streams from others. Either all have one or none.
 users: {}
+# another name for that Secret
+credentials: { name: }
 
 global:
   image: { registry: , pullPolicy: , pullSecretNames: [] }
@@ -84,10 +86,30 @@ config:
     pvc: { enabled: true, size: 1Gi, storageClassName: , merge: {}, name: }
     merge: {}
 
+  # The console, for the user `console`; its password is generated like those of `users`.
+  # Without tls it is reached by `kubectl port-forward` only, with it by the Service NAME-admin.
+  admin:
+    enabled: false
+    port: 8322
+    password:
+    tls: { enabled: false, secretName: , dir: /etc/nats-certs/admin, cert: tls.crt, key: tls.key, merge: {} }
+    merge: {}
+
+  leafnodes:
+    enabled: false
+    port: 7422
+    tls: { enabled: false, secretName: , dir: /etc/nats-certs/leafnodes, cert: tls.crt, key: tls.key, merge: {} }
+    merge: {}
+
+  # needs jetstream
+  mqtt:
+    enabled: false
+    port: 1883
+    tls: { enabled: false, secretName: , dir: /etc/nats-certs/mqtt, cert: tls.crt, key: tls.key, merge: {} }
+    merge: {}
+
   # Not in the server yet.
-  leafnodes: { enabled: false }
   gateway: { enabled: false }
-  mqtt: { enabled: false }
   profiling: { enabled: false }
 
   # before the name of the pod, which is the name of the server
@@ -120,6 +142,8 @@ service:
   ports:
     nats: { enabled: true }
     websocket: { enabled: true }
+    leafnodes: { enabled: true }
+    mqtt: { enabled: true }
     cluster: { enabled: false }
     monitor: { enabled: false }
   # merge: { spec: { type: LoadBalancer } }
@@ -144,7 +168,7 @@ serviceAccount: { enabled: false, name: , merge: {} }
 
 podDisruptionBudget: { enabled: true, name: , merge: {} }
 
-# Routes only between the servers; clients and monitoring from everywhere, or from the
+# Routes only between the servers; clients, and monitoring with the console, from everywhere, or from the
 # NetworkPolicyPeers given here.
 networkPolicy: { enabled: false, clients: [], monitoring: [], merge: {} }
 

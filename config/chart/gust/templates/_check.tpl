@@ -9,10 +9,16 @@
 {{- fail (printf "config.%s.enabled: version %s of the server has no %s yet. Set it to false." $name $.Chart.AppVersion $name) }}
 {{- end }}
 {{- end }}
+{{- if and .mqtt.enabled (not .jetstream.enabled) }}
+{{- fail "config.mqtt.enabled: MQTT keeps its sessions in streams. Set config.jetstream.enabled." }}
+{{- end }}
+{{- if and .admin.enabled (hasKey $.Values.users "console") }}
+{{- fail "users.console: with config.admin that name is the console's in the Secret of the passwords. Rename the user." }}
+{{- end }}
 {{- if and .monitor.tls.enabled (not .nats.tls.enabled) }}
 {{- fail "config.monitor.tls.enabled: monitoring uses the certificate of config.nats.tls. Enable that too." }}
 {{- end }}
-{{- range $name := list "nats" "websocket" "cluster" }}
+{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "mqtt" "admin" }}
 {{- $block := index $.Values.config $name }}
 {{- if and (dig "enabled" true $block) $block.tls.enabled (not $block.tls.secretName) (not $block.tls.merge) }}
 {{- fail (printf "config.%s.tls.enabled: there is no certificate. Name its Secret in config.%s.tls.secretName." $name $name) }}

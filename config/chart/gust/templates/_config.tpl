@@ -26,6 +26,21 @@ websocket:
   {{- end }}
 {{- end }}
 {{- end }}
+{{- range $name, $block := pick . "leafnodes" "mqtt" "admin" }}
+{{- if .enabled }}
+{{ $name }}:
+  port: {{ .port }}
+  {{- if .tls.enabled }}
+  tls: {{ include "gust.tls" (list $ .tls) }}
+  {{- end }}
+  {{- if eq $name "leafnodes" }}
+  no_advertise: true
+  {{- else if eq $name "admin" }}
+  host: {{ ternary "0.0.0.0" "127.0.0.1" .tls.enabled }}
+  users: [{{ dict "user" "console" "role" "admin" "password" (include "gust.passwords" $ | fromJson).console | toJson }}]
+  {{- end }}
+{{- end }}
+{{- end }}
 {{- if include "gust.clustered" $ }}
 cluster: {{ include "gust.cluster" $ | fromYaml | toJson }}
 {{- end }}
@@ -94,10 +109,12 @@ routes:
 {{- define "gust.passwords" -}}
 {{- if not (hasKey $ "passwords") }}
 {{- $namespace := .Values.namespaceOverride | default .Release.Namespace }}
-{{- $secret := lookup "v1" "Secret" $namespace (printf "%s-credentials" .Release.Name) }}
+{{- $secret := lookup "v1" "Secret" $namespace (include "gust.credentials" .) }}
 {{- $before := dig "data" dict ($secret | default dict) }}
 {{- $passwords := dict }}
-{{- range $user, $given := .Values.users }}
+{{- $users := deepCopy .Values.users }}
+{{- if .Values.config.admin.enabled }}{{ $_ := set $users "console" .Values.config.admin }}{{ end }}
+{{- range $user, $given := $users }}
 {{- $kept := index $before $user | default "" | b64dec }}
 {{- $_ := set $passwords $user (dig "password" "" ($given | default dict) | default $kept | default (randAlphaNum 32)) }}
 {{- end }}
@@ -135,7 +152,7 @@ accounts: {{ toJson . }}
 {{- define "gust.conf" -}}
 {{- $config := include "gust.config" . | fromYaml }}
 {{- with $config.Error }}{{ fail . }}{{ end }}
-{{- range $name := list "websocket" "cluster" "jetstream" "resolver" }}
+{{- range $name := list "websocket" "cluster" "jetstream" "resolver" "leafnodes" "mqtt" "admin" }}
 {{- if hasKey $config $name }}
 {{- $_ := set $config $name (mergeOverwrite (index $config $name) (deepCopy (index $.Values.config $name "merge" | default dict))) }}
 {{- end }}

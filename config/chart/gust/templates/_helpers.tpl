@@ -2,6 +2,10 @@
 {{- .Values.fullnameOverride | default .Release.Name | trunc 50 | trimSuffix "-" }}
 {{- end }}
 
+{{- define "gust.credentials" -}}
+{{- .Values.credentials.name | default (printf "%s-credentials" .Release.Name) }}
+{{- end }}
+
 {{- define "gust.selector" -}}
 app.kubernetes.io/name: {{ .Values.nameOverride | default .Chart.Name }}
 app.kubernetes.io/instance: {{ .Release.Name }}
@@ -60,8 +64,13 @@ labels:
 {{- define "gust.ports" -}}
 {{- with .Values.config }}
 nats: {{ .nats.port }}
-{{- if .websocket.enabled }}
-websocket: {{ .websocket.port }}
+{{- range $name, $block := pick . "websocket" "leafnodes" "mqtt" }}
+{{- if $block.enabled }}
+{{ $name }}: {{ $block.port }}
+{{- end }}
+{{- end }}
+{{- if and .admin.enabled .admin.tls.enabled }}
+admin: {{ .admin.port }}
 {{- end }}
 {{- if include "gust.clustered" $ }}
 cluster: {{ .cluster.port }}
@@ -89,7 +98,7 @@ monitor: {{ .monitor.port }}
 
 {{- /* Mounted certificates: name, directory, and the source as a volume has it. */ -}}
 {{- define "gust.certificates" -}}
-{{- range $name := list "nats" "websocket" "cluster" }}
+{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "mqtt" "admin" }}
 {{- $block := index $.Values.config $name }}
 {{- if and (dig "enabled" true $block) $block.tls.enabled $block.tls.secretName }}
 - { name: {{ $name }}-tls, dir: {{ $block.tls.dir }}, source: { secret: { secretName: {{ $block.tls.secretName }} } } }

@@ -23,15 +23,15 @@ spec:
   policyTypes: [Ingress]
   ingress:
   - ports:
-    {{- range $name, $port := omit $ports "cluster" "monitor" }}
+    {{- range $name, $port := omit $ports "cluster" "monitor" "admin" }}
     - { port: {{ $name }} }
     {{- end }}
     {{- with .Values.networkPolicy.clients }}
     from: {{ toJson . }}
     {{- end }}
-  {{- if $ports.monitor }}
-  - ports: [{ port: monitor }]
-    {{- with .Values.networkPolicy.monitoring }}
+  {{- range $name, $port := pick $ports "monitor" "admin" }}
+  - ports: [{ port: {{ $name }} }]
+    {{- with $.Values.networkPolicy.monitoring }}
     from: {{ toJson . }}
     {{- end }}
   {{- end }}

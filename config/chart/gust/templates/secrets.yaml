@@ -6,12 +6,12 @@ metadata:
 stringData:
   nats.conf: |
     {{- include "gust.conf" . | trim | nindent 4 }}
-{{- if .Values.users }}
+{{- if or .Values.users .Values.config.admin.enabled }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  {{- include "gust.metadata" (list . (printf "%s-credentials" .Release.Name)) | nindent 2 }}
+  {{- include "gust.metadata" (list . (include "gust.credentials" .)) | nindent 2 }}
 data:
   {{- range $user, $password := include "gust.passwords" . | fromJson }}
   {{ $user }}: {{ $password | b64enc }}

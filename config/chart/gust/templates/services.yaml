@@ -8,7 +8,7 @@ spec:
     {{- include "gust.selector" . | nindent 4 }}
   ports:
   {{- range $name, $port := include "gust.ports" . | fromYaml }}
-  {{- if index $.Values.service.ports $name "enabled" }}
+  {{- if dig $name "enabled" false $.Values.service.ports }}
   - { name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }} }
   {{- end }}
   {{- end }}
@@ -58,6 +58,20 @@ spec:
 {{- end }}
 {{- if .Values.config.websocket.ingress.enabled }}
 {{ include "gust.merged" (list . "gust.ingress" .Values.config.websocket.ingress.merge) }}
+---
+{{- end }}
+{{- if (include "gust.ports" . | fromYaml).admin }}
+# Apart from the clients' Service, which may be a load balancer.
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "gust.metadata" (list . (printf "%s-admin" (include "gust.fullname" .))) | nindent 2 }}
+spec:
+  sessionAffinity: ClientIP
+  selector:
+    {{- include "gust.selector" . | nindent 4 }}
+  ports:
+  - { name: admin, port: {{ .Values.config.admin.port }}, targetPort: admin }
 ---
 {{- end }}
 {{- if .Values.service.enabled }}
