@@ -3,7 +3,9 @@
 # is built, and its server started from what was rendered, with probes and hooks as in Kubernetes.
 # Needs root, for namespaces; touches neither the machine's network nor its images.
 #
-# GUST_BINARY   the server to pack (default: the debug build)
+# RELEASE_DIR   a release to test (default: one is built, static but not optimised)
+# POD_DELETIONS delete so many pods, one a minute, and judge the time without acks
+# OFFICIAL_CHART the directory of the NATS project's chart, to run the image with that too
 # FOREIGN_ONLY  a pattern of checks, matched against packages/NAME
 # FOREIGN_CACHE where tools are kept (default: .cache)
 # Tools are installed by package name; without them this fails where CI=true.
@@ -24,7 +26,7 @@ quiet() {
 [ "$(id -u)" = 0 ] || missing "only root may make the namespaces of pods"
 
 wanted=()
-for pair in buildah:buildah systemd-analyze:systemd ip:iproute2 openssl:openssl; do
+for pair in buildah:buildah systemd-analyze:systemd ip:iproute2 openssl:openssl rpmbuild:rpm groff:groff-base; do
     command -v "${pair%:*}" >/dev/null || wanted+=("${pair#*:}")
 done
 prometheus="$FOREIGN_CACHE/prometheus"
@@ -44,19 +46,29 @@ if [ ! -x "$prometheus/usr/bin/promtool" ]; then
 fi
 export PATH="$prometheus/usr/bin:$PATH"
 python="$FOREIGN_CACHE/packages/bin/python"
-packages="helm-python-sdk==0.2.2 kubernetes-validate==1.37.0 PyYAML==6.0.5"
+packages="helm-python-sdk==0.2.2 kubernetes-validate==1.37.0 PyYAML==6.0.5 faststream[nats]==0.7.8 nats-py==2.16.0"
 if [ "$(cat "$FOREIGN_CACHE/packages/.installed" 2>/dev/null)" != "$packages" ]; then
-    # shellcheck disable=SC2086 # three words
+    # shellcheck disable=SC2086 # several words
     { quiet python3 -m venv "$FOREIGN_CACHE/packages" && quiet "$python" -m pip install -q $packages; } ||
         missing "$packages do not install"
     printf '%s' "$packages" >"$FOREIGN_CACHE/packages/.installed"
 fi
 
-if [ -z "${GUST_BINARY:-}" ]; then
-    cargo build -p gust-server
-    GUST_BINARY="${CARGO_TARGET_DIR:-$PWD/target}/debug/gust"
+tools=$FOREIGN_CACHE/ecosystem exporter=github.com/nats-io/prometheus-nats-exporter
+quiet go -C tests/packages/ecosystem build -buildvcs=false -o "$tools/" ./... $exporter || missing "the Go programs do not build"
+EXPORTER_SOURCE=$(go -C tests/packages/ecosystem list -m -f '{{.Dir}}' $exporter)
+if ! cmp -s tests/packages/ecosystem/package-lock.json "$tools/installed"; then
+    cp tests/packages/ecosystem/package*.json "$tools"
+    (cd "$tools" && quiet npm ci --no-audit --no-fund && cp package-lock.json installed) || missing "NestJS does not install"
 fi
-export GUST_BINARY
+
+if [ -z "${RELEASE_DIR:-}" ]; then
+    export RELEASE_DIR=${CARGO_TARGET_DIR:-$PWD/target}/packages-dev
+    rm -rf "$RELEASE_DIR"
+    RELEASE_PROFILE=dev quiet config/release/build.sh "$(uname -m)"
+fi
+GUST_BINARY=$(realpath "$RELEASE_DIR"/gust-*-linux-"$(uname -m)")
+export GUST_BINARY EXPORTER_SOURCE
 
 # Images of its own, gone with the folder.
 work=$(mktemp -d)
@@ -69,6 +81,7 @@ printf '[storage]\ndriver = "vfs"\ngraphroot = "%s/images"\nrunroot = "%s/run"\n
 export CONTAINERS_STORAGE_CONF="$work/storage.conf" BUILDAH_ISOLATION=chroot
 IMAGE_TOOL=buildah quiet config/image/build.sh "$GUST_BINARY" gust:test
 IMAGE_FILES=$(buildah mount "$(buildah from gust:test)")
-export IMAGE_FILES
+IMAGE_DESCRIPTION=$(buildah inspect --type image gust:test)
+export IMAGE_FILES IMAGE_DESCRIPTION
 
 unshare --net --mount --pid --fork --kill-child --mount-proc "$python" tests/packages/run.py

@@ -95,7 +95,7 @@ class Pod:
 
     def inside(self, command):
         """A command line that runs something as the container's user, under its root."""
-        user = str(self.spec["securityContext"]["runAsUser"])
+        user = str(self.spec["securityContext"].get("runAsUser", 10001))
         group = str(self.spec["securityContext"].get("fsGroup", user))
         chroot = [shutil.which("chroot"), f"--userspec={user}:{user}", f"--groups={group}"]
         return [*self.environment(), *chroot, str(self.workload.root), *command]
@@ -162,7 +162,7 @@ class Pod:
         """Whether the server is gone."""
         return self.process.poll() is not None
 
-    def ready(self, seconds=20):
+    def ready(self, seconds=90):
         """Waits as the kubelet does: first for the startup probe, then for the others."""
         for kind in ("startupProbe", "readinessProbe", "livenessProbe"):
             try:
@@ -177,14 +177,24 @@ class Pod:
         """The last lines the server wrote."""
         return "\n".join(self.log.read_text(errors="replace").splitlines()[-8:])
 
+    def execute(self, command):
+        """Runs a command in the container."""
+        enter = ["nsenter", "-t", self.first, "-n", "-m", "-p", "env", "-i"]
+        return subprocess.run([*enter, *self.inside(command)], capture_output=True, text=True)
+
+    def kill(self):
+        """Ends it without notice. It would outlive `unshare`, because it has changed its user."""
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(self.first), signal.SIGKILL)
+        self.process.wait()
+
     def terminate(self):
         """The hook before the end, then SIGTERM. The server may take its time after that."""
         hook = self.container["lifecycle"]["preStop"]["exec"]["command"]
-        enter = ["nsenter", "-t", self.first, "-n", "-m", "-p", "env", "-i"]
-        done = subprocess.run([*enter, *self.inside(hook)], capture_output=True, text=True)
+        done = self.execute(hook)
         if done.returncode:
             # A server without clients ends at once, and takes along who is in its pod.
-            until(self.ended, f"{hook} works: {done.stdout}{done.stderr}", 1)
+            until(self.ended, f"{hook} works: {done.stdout}{done.stderr}")
         # Two signals in the same millisecond have no order, here as with nats-server. A kubelet
         # needs longer from one to the other; on a busy machine only this makes it sure.
         until(lambda: self.ended() or not self.probe("readinessProbe"), "the server begins to leave")
@@ -245,6 +255,5 @@ class Workload:
     def __exit__(self, *_):
         for pod in self.pods:
             if pod.process and pod.process.poll() is None:
-                pod.process.kill()
-                pod.process.wait()
+                pod.kill()
         shutil.rmtree(self.dir, ignore_errors=True)

@@ -37,7 +37,7 @@ def render(text="", chart=CHART, release="nats"):
     """The objects of a release and its notes."""
     with helm.Chart.load(str(chart)) as loaded:
         files = loaded.render(values(text), name=release, namespace="prod")
-    notes = next(text for name, text in files.items() if name.endswith("NOTES.txt"))
+    notes = "".join(text for name, text in files.items() if name.endswith("NOTES.txt"))
     documents = [d for name, text in files.items() if name.endswith(".yaml") for d in yaml.safe_load_all(text)]
     return [d for d in documents if d], notes
 

@@ -1,28 +1,31 @@
 """What is installed: chart, manifests, image, unit, alerts. See tests/packages.sh."""
 
 import base64
-import contextlib
 import json
+import math
 import os
 import re
 import shutil
+import ssl
 import subprocess
 import sys
 import tempfile
-import threading
 import time
-import urllib.parse
 import urllib.request
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "foreign"))
 
+import ecosystem
 import helm_python as helm
+import jsonschema
+import release
 import yaml
-from harness import ROOT, Suite, equal, has, server_binary, until
+from harness import ROOT, Server, Suite, equal, has, server_binary, until
 from kubelet import Workload, sh, wire_node
-from objects import CHART, CONFIG, dashboard_queries, manifest, one, render, validate
+from objects import CHART, CONFIG, manifest, one, overlay, render, validate, values
 from rawnats import Client, Closed, TimedOut
+from traffic import Traffic
 
 suite = Suite("packages")
 
@@ -31,7 +34,7 @@ TYPED = """config.cluster.enabled=true config.cluster.replicas=3 config.jetstrea
 config.jetstream.fileStore.pvc.size=200Gi config.jetstream.fileStore.pvc.storageClassName=ssd"""
 
 STREAMS = """
-config: { jetstream: { enabled: true } }
+config: { jetstream: { enabled: true }, admin: { enabled: true } }
 users:
   shop: { account: SHOP }
   audit: { account: SHOP, password: "of \\"her\\" own $X", permissions: { subscribe: "audit.>" } }
@@ -46,6 +49,7 @@ config:
   nats: { tls: { enabled: true, secretName: nats-tls } }
   monitor: { tls: { enabled: true } }
   websocket: { enabled: true }
+  admin: { enabled: true, tls: { enabled: true, secretName: nats-tls } }
   merge: { max_payload: << 8MB >>, mappings: { from: to } }
 container: { env: { TZ: UTC } }
 """
@@ -110,17 +114,18 @@ def renders():
 def versions_agree():
     """The chart and the manifests install the server of this repository."""
     version = re.search(r'^version = "(.+)"', (ROOT / "Cargo.toml").read_text(), re.M)[1]
-    chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-    equal((chart["version"], chart["appVersion"]), (version, version), "Chart.yaml")
-    files = [*(CONFIG / "manifests").iterdir(), CONFIG / "chart" / "official-values.yaml"]
+    for file in CONFIG.rglob("Chart.yaml"):
+        chart = yaml.safe_load(file.read_text())
+        equal((chart["version"], chart["appVersion"]), (version, version), file)
+    files = [*(CONFIG / "manifests").iterdir(), CONFIG / "chart" / "official-values.yaml", CONFIG / "cozystack" / "definition.yaml"]
     for file in files:
         for tag in re.findall(r"gust:(\d\S*)|tag: (\S+)", file.read_text()):
             equal("".join(tag), version, file.name)
 
 
-def password(objects, user):
+def password(objects, user, secret="nats-credentials"):
     """What the Secret of the release says."""
-    return base64.b64decode(one(objects, "Secret", "nats-credentials")["data"][user]).decode()
+    return base64.b64decode(one(objects, "Secret", secret)["data"][user]).decode()
 
 
 def keeps_passwords():
@@ -130,7 +135,7 @@ def keeps_passwords():
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(shutil.copytree(CHART, Path(folder) / "gust"))
         config = copy / "templates" / "_config.tpl"
-        text, changes = re.subn(r'lookup "v1" "Secret" \S+ \(printf "%s-credentials" .Release.Name\)',
+        text, changes = re.subn(r'lookup "v1" "Secret" \S+ \(include "gust.credentials" \.\)',
                                 lambda _: found, config.read_text())
         equal(changes, 1, "look-ups")
         config.write_text(text)
@@ -143,7 +148,7 @@ def keeps_passwords():
 def connect(pod, user=None, secret=None):
     """A client of a pod's server."""
     login = {"user": user, "pass": secret} if user else {}
-    return Client(pod.port("nats" if "nats" in str(pod.container["ports"]) else "client"), host=pod.address, **login)
+    return Client(pod.port("nats" if "nats" in str(pod.container["ports"]) else "client"), timeout=30, host=pod.address, **login)
 
 
 def cluster(objects, image):
@@ -234,6 +239,10 @@ def secured(image):
     with Workload(render(SECURED)[0] + secrets, image) as workload:
         status, body = workload.pods[0].get("/varz", "monitor", "HTTPS")
         equal((status, json.loads(body)["max_payload"], json.loads(body)["tls_required"]), (200, 8 << 20, True), "varz")
+        login = json.dumps({"username": "console", "password": password(workload.objects, "console")}).encode()
+        request = urllib.request.Request(f"https://{workload.pods[0].address}:8322/api/v1/session", login,
+                                         {"Content-Type": "application/json", "Sec-Fetch-Site": "same-origin"})
+        has(urllib.request.urlopen(request, context=ssl._create_unverified_context()).read(), b'"admin"')
 
 
 def image_as_documented(image):
@@ -252,7 +261,29 @@ def image_as_documented(image):
         run = {"kind": "StatefulSet", "metadata": {"name": "run"},
                "spec": {"replicas": 1, "serviceName": "run", "template": {"spec": spec}}}
         with Workload([run], image) as workload:
-            equal(connect(workload.pods[0]).api("INFO")["streams"], 0, "streams")
+            (pod,) = workload.pods
+            equal(connect(pod).api("INFO")["streams"], 0, "streams")
+            equal("temporary folder" in pod.log.read_text(), mounts == ["/tmp"], "the warning")
+            _, *check = json.loads(os.environ["IMAGE_DESCRIPTION"])["Docker"]["config"]["Healthcheck"]["Test"]
+            well = pod.execute(check)
+            equal((well.returncode, well.stderr), (0, ""), "HEALTHCHECK")
+            store = next(pod.dir.rglob("jetstream"))
+            store.rename(store.with_name("gone"))
+            until(lambda: pod.execute(check).returncode == 1, "HEALTHCHECK fails without the store", 60)
+
+
+def no_volume():
+    """A server that stores in the file system of its container says what that means."""
+    with tempfile.TemporaryDirectory() as folder:
+        sh("mount", "-t", "tmpfs", "tmpfs", folder)
+        try:
+            layers = {name: tempfile.mkdtemp(dir=folder) for name in ("lowerdir", "upperdir", "workdir")}
+            root = tempfile.mkdtemp(dir=folder)
+            sh("mount", "-t", "overlay", "overlay", "-o", ",".join(map("=".join, layers.items())), root)
+            with Server(store=root) as server:
+                has(server.log.read_text(), "all streams and consumers are lost with the container", "-v nats:/data")
+        finally:
+            sh("umount", "--recursive", folder)
 
 
 def unit():
@@ -287,56 +318,83 @@ def alerts():
     has([p["name"] for p in ports], endpoint["port"])
 
 
-def dashboard(image):
-    """A real Prometheus scrapes a server that has work: each query of the board returns data, and
-    each metric of an alert is there."""
-    with Workload(manifest("single.yaml"), image) as workload, tempfile.TemporaryDirectory() as folder:
-        (pod,) = workload.pods
-        config = {"global": {"scrape_interval": "1s"},
-                  "scrape_configs": [{"job_name": "nats", "static_configs": [{"targets": [f"{pod.address}:8222"]}]}]}
-        (Path(folder) / "prometheus.yml").write_text(yaml.safe_dump(config))
-        prometheus = subprocess.Popen(
-            ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
-             "--web.listen-address=127.0.0.1:9090"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        try:
-            threading.Thread(target=work, args=[pod], daemon=True).start()
-            queries = list(dashboard_queries())
-            names = re.findall(r"\bgust_\w+", (CHART / "files" / "alerts.yaml").read_text())
-            queries += [("alerts", name) for name in sorted(set(names))]
-            for title, query in queries:
-                until(lambda: ask(query), f"{title} has data: {query}", 15)
-        finally:
-            prometheus.kill()
-            prometheus.wait()
+def deletions(image):
+    """The pod that leads a stream is deleted under load, again and again; every third is killed."""
+    soak, pauses = int(os.environ.get("POD_DELETIONS", 0)), []
+    with Workload(render(TYPED)[0], image) as workload, Traffic([(p.address, 4222) for p in workload.pods]) as traffic:
+        for turn in range(soak or 3):
+            began = time.monotonic()
+            traffic.goes_on()
+            leader = traffic.leader()
+            (pod,) = (p for p in workload.pods if p.name == leader)
+            if turn % 3 == 1:
+                pod.kill()
+            else:
+                pod.terminate()
+                pod.gone()
+            away = traffic.goes_on()
+            pod.start().ready()
+            pauses.append(max(away, traffic.goes_on()))
+            if soak:
+                time.sleep(max(0, began + 60 - time.monotonic()))
+    print(f"{len(traffic.acked)} acks, none lost; longest wait at each deletion:", *(f"{p:.2f} s" for p in pauses))
+    if soak:
+        assert sorted(pauses)[math.ceil(0.99 * soak) - 1] < 3, "p99 of the time without acks is 3 s or more"
 
 
-def work(pod):
-    """Messages and a worker that takes them, until the server ends."""
-    client = connect(pod)
-    client.api("STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders"]})
-    worker = {"stream_name": "ORDERS", "config": {"durable_name": "worker", "ack_policy": "explicit"}}
-    client.api("CONSUMER.CREATE.ORDERS.worker", worker)
-    with contextlib.suppress(Closed):
-        while True:
-            client.request("orders", "1")
-            client.publish("$JS.API.CONSUMER.MSG.NEXT.ORDERS.worker", "1", reply=client.new_inbox())
-            client.publish(client.pull("1").reply, "+ACK")
-            time.sleep(0.1)
+def replicates(pods, user, secret):
+    client = connect(pods[0], user, secret)
+    until(lambda: "error" not in client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "num_replicas": 3}).json(),
+          "a stream has three replicas", 60)
+    until(lambda: b'"seq"' in client.request("S", "1").data, "it takes a message", 60)
 
 
-def ask(query):
-    """What Prometheus answers; NaN is no data."""
-    url = "http://127.0.0.1:9090/api/v1/query?" + urllib.parse.urlencode({"query": query})
-    try:
-        with urllib.request.urlopen(url, timeout=5) as answer:
-            result = json.load(answer)["data"]["result"]
-    except urllib.error.HTTPError as e:
-        if e.code == 503:
-            return None  # It is still starting.
-        raise AssertionError(f"{query}: {e.read().decode()}") from None
-    except OSError:
-        return None
-    return [r for r in result if r["value"][1] != "NaN"]
+def cluster_sample(image):
+    """config/samples/cluster.conf as it is, on machines with the names it has."""
+    objects = manifest("cluster.yaml")
+    one(objects, "ConfigMap")["data"]["nats.conf"] = (CONFIG / "samples" / "cluster.conf").read_text()
+    spec = one(objects, "StatefulSet")["spec"]
+    spec["serviceName"] = "example.internal"
+    container = spec["template"]["spec"]["containers"][0]
+    container["env"][0]["name"] = "SERVER_NAME"
+    container["volumeMounts"][-1]["mountPath"] = "/var/lib/gust"
+    with Workload(objects, image) as workload:
+        replicates(workload.pods, "app", "change-me")
+
+
+def cozystack(image):
+    """From the resource to pods, in the steps of the platform and of Flux."""
+    folder = CONFIG / "cozystack"
+    definition = one(yaml.safe_load_all((folder / "definition.yaml").read_text()), "ApplicationDefinition")["spec"]
+    resource = yaml.safe_load((folder / "example.yaml").read_text())
+    schema = json.loads(definition["application"]["openAPISchema"])
+    jsonschema.validate(resource["spec"], schema)
+    equal(schema["properties"].keys(), yaml.safe_load((folder / "nats/values.yaml").read_text()).keys(), "fields")
+    name = resource["metadata"]["name"]
+    made, _ = render(json.dumps(resource["spec"]), folder / "nats", definition["release"]["prefix"] + name)
+    inner = one(made, "HelmRelease")
+    objects, _ = render(json.dumps(inner["spec"]["values"]), CHART, inner["metadata"]["name"])
+    validate(objects)
+    shown = lambda kind: definition[kind]["include"][0]["resourceNames"][0].replace("{{ .name }}", name)
+    one(objects, "Service", shown("services"))
+    labels = one(objects, "StatefulSet")["spec"]["template"]["metadata"]["labels"]
+    has(list(labels.items()), *one(made, "WorkloadMonitor")["spec"]["selector"].items())
+    with Workload(objects, image) as workload:
+        replicates(workload.pods, "shop", password(objects, "shop", shown("secrets")))
+
+
+def official(chart, image):
+    given = overlay(values(TYPED), values((CONFIG / "chart" / "official-values.yaml").read_text()))
+    cluster(render(json.dumps(given), chart)[0], image)
+
+
+def beside(image):
+    checks = (ecosystem.nack, ecosystem.keda, ecosystem.faststream, ecosystem.nestjs, ecosystem.watermill, ecosystem.dashboards)
+    # The exporter's boards divide by the room for streams in memory.
+    with Workload(render(TYPED + " config.jetstream.memoryStore.enabled=true")[0], image) as workload:
+        replicates(workload.pods, None, None)
+        for check in checks:
+            suite.run(f"ecosystem-{check.__name__}", check, workload.pods)
 
 
 suite.run("chart-renders", renders)
@@ -348,12 +406,20 @@ suite.run("unit", unit)
 suite.run("alerts", alerts)
 files = os.environ["IMAGE_FILES"]
 wire_node()
+for check in (release.binaries, release.reproducible, release.packages, release.manual, release.sbom):
+    suite.run(f"release-{check.__name__}", check)
 suite.run("image", image_as_documented, files)
+suite.run("image-no-volume", no_volume)
 suite.run("chart-cluster", cluster, render(TYPED)[0], files)
 suite.run("chart-streams", streams, render(STREAMS)[0], files, "shop")
 suite.run("chart-tls", secured, files)
 suite.run("manifest-single", streams, manifest("single.yaml"), files)
 suite.run("manifest-cluster", cluster, manifest("cluster.yaml"), files)
-suite.run("dashboard", dashboard, files)
+suite.run("sample-cluster", cluster_sample, files)
+suite.run("cozystack", cozystack, files)
+suite.run("pods-deleted", deletions, files)
+suite.run("ecosystem", beside, files)
+if chart := os.environ.get("OFFICIAL_CHART"):
+    suite.run("official-chart", official, chart, files)
 print(f"\n{suite.passed} passed, {suite.failed} failed")
 suite.done()
