@@ -131,7 +131,8 @@ impl Store {
         let end = Instant::now() + self.timeout;
         loop {
             let answer = self.ask(&subject, body.as_bytes(), end).await;
-            let result = document(&subject, answer.as_ref().map_or(b"", |a| &a.payload));
+            let answer = answer.and_then(|answer| serde_json::from_slice(&answer.payload).ok());
+            let result = document(&subject, answer.unwrap_or_default());
             let may_pass = |e: &StoreError| {
                 matches!(e, StoreError::Silent(_))
                     || e.is(code::CLUSTER_NOT_AVAIL)
@@ -190,8 +191,12 @@ impl Store {
             let Some((number, answer)) = self.answer(end).await else {
                 return Err(StoreError::Silent(unacked.0.into_values().next().unwrap_or_default()));
             };
-            if let Some(subject) = unacked.0.remove(&number) {
-                let stored = document(&subject, &answer.payload)?["seq"].as_u64();
+            let ack: Value = serde_json::from_slice(&answer.payload).unwrap_or_default();
+            // The streams of other domains get a copy over leafnodes and gateways, and answer too.
+            let is_foreign = ack["stream"].as_str().is_some_and(|name| !name.is_empty())
+                && ack["domain"].as_str().unwrap_or_default() != self.domain;
+            if !is_foreign && let Some(subject) = unacked.0.remove(&number) {
+                let stored = document(&subject, ack)?["seq"].as_u64();
                 seq = stored.ok_or(StoreError::Silent(subject))?;
             }
         }
@@ -205,8 +210,8 @@ pub fn last_number(subject: &[u8]) -> Option<u64> {
 }
 
 /// The answer to a request at `subject`. A bare status, as 503, counts as none.
-fn document(subject: &str, answer: &[u8]) -> Result<Value, StoreError> {
-    let document = serde_json::from_slice(answer).ok().filter(Value::is_object);
+fn document(subject: &str, answer: Value) -> Result<Value, StoreError> {
+    let document = Some(answer).filter(Value::is_object);
     let document = document.ok_or_else(|| StoreError::Silent(subject.to_owned()))?;
     let Some(error) = document.get("error") else { return Ok(document) };
     Err(StoreError::Refused {
