@@ -126,6 +126,26 @@ fn subscriptions_get_nothing_from_before_or_after_them() {
     reader.take("b", "raised");
 }
 
+#[tokio::test]
+async fn a_session_takes_only_its_own_backlog_along() {
+    let server = start("max_ack_pending: 1", "");
+    for (id, filters) in [("all", ["0", "1", "2"]), ("some", ["2", "3", "4"])] {
+        let mut device = Device::lasting(&server, id);
+        assert_eq!(filters.map(|filter| device.subscribe(filter, 1)), [1; 3]);
+        device.leave();
+    }
+    // So many that the stream does not look at them all when a consumer changes.
+    let (mut writer, client) = (Device::clean(&server), connect(&server).await);
+    (1..=6000).for_each(|n| writer.begin(QOS1, n, &(n % 5).to_string(), ""));
+    (1..=6000).for_each(|n| writer.expect_ack(PUBACK, n));
+    let mut some = Device::lasting(&server, "some");
+    some.expect(QOS1, "2", "");
+    some.unsubscribe("4");
+    assert_eq!(state(&client, "$MQTT_msgs").await["messages"], 4800);
+    Device::connect(&server, Connect { id: "some", ..Connect::default() }).unwrap();
+    assert_eq!(state(&client, "$MQTT_msgs").await["messages"], 3600);
+}
+
 #[test]
 fn what_is_not_acknowledged_comes_again() {
     let server = start("ack_wait: \"100ms\"", "");

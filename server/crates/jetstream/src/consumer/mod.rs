@@ -376,6 +376,11 @@ impl Consumer {
             || (self.rules.subjects.matches(subject) && removal::needs(state, &self.rules, seq))
     }
 
+    /// Its filters.
+    pub(crate) fn subjects(&self) -> &filter::Subjects {
+        &self.rules.subjects
+    }
+
     /// Whether its filters cover `subject`.
     pub fn wants(&self, subject: &[u8]) -> bool {
         self.rules.subjects.matches(subject)

@@ -379,7 +379,7 @@ impl Stream {
             self.hold_for_takers(cx);
         }
         if rules.interest() && !old.interest() {
-            self.drop_unwanted(cx)?;
+            self.drop_unwanted(1, |_, _| true, cx)?;
         }
         if rules.config.mirror != old.config.mirror || rules.config.sources != old.config.sources {
             self.start_origins(cx);

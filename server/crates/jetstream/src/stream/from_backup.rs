@@ -186,7 +186,7 @@ impl Restoring {
         if s.rules.interest() && s.consumers.len() > 0 {
             let (now, facts, mut fx) = (self.now, Facts::default(), Vec::new());
             let mut cx = Cx { now, random: 0, facts: &facts, interest: &Nobody, fx: &mut fx };
-            s.drop_unwanted(&mut cx).map_err(fault)?;
+            s.drop_unwanted(1, |_, _| true, &mut cx).map_err(fault)?;
         }
         Ok(self.stream)
     }

@@ -10,6 +10,7 @@ use super::consumers::mix;
 use super::headers;
 use super::lead::{Answer, Leading};
 use super::log::{Change, GoneReason};
+use super::retention::first_needed;
 use super::{Completion, Cx, Stream, Token};
 use crate::api::advisory;
 use crate::config::consumer_change::{self, ConsumerCreate, ConsumerFacts};
@@ -465,11 +466,11 @@ impl Stream {
         let config: ConsumerConfig =
             json::parse_lenient(config).map_err(|e| Fault::Log(e.to_string()))?;
         let name = utf8(name)?.to_owned();
-        if self.consumers.get(&name).is_some() {
-            let narrower = self.rules.acks_remove();
+        if let Some(old) = self.consumers.get(&name) {
+            let (from, wanted) = (first_needed(old), old.subjects().clone());
             self.consumers.reconfigure(&name, config, &*self.store, &self.facts, cx);
-            if narrower && self.rules.interest() {
-                self.drop_unwanted(cx)?;
+            if self.rules.interest() {
+                self.drop_unwanted(from, |_, subject| wanted.matches(subject), cx)?;
             }
         } else {
             let start = start_delta(&config, &*self.store, &self.facts)?;
@@ -506,7 +507,7 @@ impl Stream {
             self.advise_inactive(c.name(), cx);
         }
         if self.rules.interest() {
-            self.drop_unwanted(cx)?;
+            self.drop_unwanted(first_needed(&c), |seq, subject| c.needs(seq, subject), cx)?;
         } else if self.rules.acks_remove() && (c.config().direct || c.config().sourcing) {
             self.drop_done(cx)?;
         }

@@ -4,6 +4,18 @@ use super::apply::Fault;
 use super::taken::is_worker;
 use super::{Cx, Stream};
 use crate::config::RetentionPolicy;
+use crate::consumer::Consumer;
+
+/// Up to so many messages times consumers all are looked at when a consumer changes. That also
+/// finds those which one had passed before its filters came to cover them.
+const SWEPT: u64 = 4096;
+
+/// No message before this sequence is kept for a consumer.
+pub(super) fn first_needed(consumer: &Consumer) -> u64 {
+    let state = consumer.state();
+    let open = state.pending.keys().chain(state.redelivered.keys()).copied();
+    open.fold(state.ack_floor.stream.saturating_add(1), u64::min)
+}
 
 impl Stream {
     /// Removes the messages of a range nobody needs any more; `done`: consumer
@@ -60,16 +72,24 @@ impl Stream {
         }
     }
 
-    /// Removes what no consumer of an interest stream needs.
-    pub(super) fn drop_unwanted(&mut self, cx: &mut Cx<'_>) -> Result<(), Fault> {
+    /// Removes what no consumer of an interest stream needs, among the messages from `from` on
+    /// that `concerns` names. There may be a consumer for each of many devices, which come and go
+    /// all the time: one of them must not cost a look at what is kept for all others.
+    pub(super) fn drop_unwanted(
+        &mut self,
+        from: u64,
+        concerns: impl Fn(u64, &[u8]) -> bool,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Fault> {
         if self.consumers.len() == 0 {
             self.purge_messages(0, 0, b"", cx)?;
             return Ok(());
         }
-        let mut from = 1;
+        let all = self.store.state().msgs.saturating_mul(self.consumers.len() as u64) <= SWEPT;
+        let mut from = if all { 1 } else { from };
         while let Some(m) = self.next_readable(from)? {
             from = m.seq + 1;
-            if !self.consumers.need(m.seq, &m.subject) {
+            if (all || concerns(m.seq, &m.subject)) && !self.consumers.need(m.seq, &m.subject) {
                 self.remove(m.seq, false, cx)?;
             }
         }
