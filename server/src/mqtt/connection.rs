@@ -43,8 +43,8 @@ pub struct Connection<'a> {
     /// At most one for each subscription.
     pub scans: VecDeque<Scan>,
     pub will: Option<Published>,
-    /// Where the connection that takes the session over waits for this one's end.
-    pub successor: Option<Bytes>,
+    /// Where the connections that want the session wait for this one's end.
+    pub successors: Vec<Bytes>,
 }
 
 /// What is known of the session's consumer.
@@ -99,7 +99,7 @@ impl<'a> Connection<'a> {
             live: BTreeMap::new(),
             scans: VecDeque::new(),
             will: None,
-            successor: None,
+            successors: Vec::new(),
         })
     }
 

@@ -135,7 +135,7 @@ impl Connection<'_> {
                     self.window.confirmed(seq);
                 }
             } else if m.subject.ends_with(LEAVE.as_bytes()) && m.reply.starts_with(b"$MQTT.JSA.") {
-                self.successor = Some(m.reply);
+                self.successors.push(m.reply);
                 self.session.client.close(CloseReason::DuplicateClientId);
             }
         }

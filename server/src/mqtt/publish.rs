@@ -63,7 +63,7 @@ impl Connection<'_> {
                 batch.answers.extend(encode::ack(Ack::Pubrec, p.id));
                 let Some(number) = number else { return Ok(()) };
                 self.changed = true;
-                // The server may die between storing the message and the record.
+                // The server may die between storing the message and noting that.
                 once = (!self.record.clean).then(|| {
                     let which = format!("{} {number} {} {} ", self.record.id, p.id, p.topic);
                     hash(&[which.as_bytes(), p.payload])
@@ -86,8 +86,8 @@ impl Connection<'_> {
 
     /// Stores, publishes and acknowledges.
     pub async fn commit(&mut self, batch: Batch) -> Result<(), StoreError> {
-        self.store_messages(&batch.messages).await?;
         self.save().await?;
+        self.store_messages(&batch.messages).await?;
         let shard = self.store.shard.clone();
         let mut enough = room::work(&shard.stats) + shard.pace.enough();
         for (message, _) in &batch.messages {
@@ -97,6 +97,8 @@ impl Connection<'_> {
                 enough = room::work(&shard.stats) + shard.pace.enough();
             }
         }
+        self.changed |= self.record.published();
+        self.save().await?;
         if !batch.answers.is_empty() {
             self.send(&batch.answers);
         }

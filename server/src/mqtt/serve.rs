@@ -210,7 +210,7 @@ impl Connection<'_> {
         let client = self.session.client.clone();
         client.out.close();
         self.outlet.let_go(&self.store.shard);
-        // After a failure the record may speak of messages that were not stored.
+        // After a failure nobody knows which record is stored.
         let is_true = !matches!(end, End::Store(_)) && self.save().await.is_ok();
         if is_true {
             self.pump(false);
@@ -222,7 +222,7 @@ impl Connection<'_> {
             tracing::debug!("{} - its MQTT session was not closed: {e}", client.label());
         }
         self.take_mail();
-        if let Some(successor) = &self.successor {
+        for successor in &self.successors {
             self.store.tell(successor, b"", b"", b"");
         }
     }

@@ -130,7 +130,9 @@ impl Store {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let end = Instant::now() + self.timeout;
         loop {
-            let answer = self.ask(&subject, body.as_bytes(), end).await;
+            // One that went to a server which died leaves time for another.
+            let patience = end.min(Instant::now() + self.timeout / 2);
+            let answer = self.ask(&subject, body.as_bytes(), patience).await;
             let answer = answer.and_then(|answer| serde_json::from_slice(&answer.payload).ok());
             let result = document(&subject, answer.unwrap_or_default());
             let may_pass = |e: &StoreError| {

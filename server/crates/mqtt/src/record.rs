@@ -34,6 +34,12 @@ pub struct Record {
     received: BTreeSet<u16>,
     /// How many of those there ever were.
     received_total: u64,
+    /// Those that may or may not be published, each with its number.
+    #[serde(default)]
+    begun: BTreeMap<u16, u64>,
+    /// Those of them that this connection is publishing.
+    #[serde(skip)]
+    taken: BTreeSet<u16>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -134,23 +140,33 @@ impl Record {
         self.subscriptions.values_mut().for_each(|s| s.after = 0);
     }
 
-    /// A message of QoS 2 came. `None`: it was published before. Else its number, which is the same
-    /// if the client repeats it because this record was not stored.
+    /// A message of QoS 2 came. `None`: it was published before. Else its number, by which the
+    /// stream knows a repetition. The record has to be stored before the message is: clients repeat
+    /// theirs in any order, and among new ones.
     pub fn receive(&mut self, id: u16) -> Result<Option<u64>, Full> {
-        if self.received.contains(&id) {
+        if self.received.contains(&id) || self.taken.contains(&id) {
             return Ok(None);
         }
-        if self.received.len() >= MAX_RECEIVED {
+        if self.received.len() + self.begun.len() >= MAX_RECEIVED && !self.begun.contains_key(&id) {
             return Err(Full::Received);
         }
-        self.received.insert(id);
+        self.taken.insert(id);
         self.received_total = self.received_total.wrapping_add(1);
-        Ok(Some(self.received_total))
+        Ok(Some(*self.begun.entry(id).or_insert(self.received_total)))
+    }
+
+    /// All that [`Record::receive`] gave a number are published. Whether there were any.
+    pub fn published(&mut self) -> bool {
+        let taken = std::mem::take(&mut self.taken);
+        self.begun.retain(|id, _| !taken.contains(id));
+        self.received.extend(&taken);
+        !taken.is_empty()
     }
 
     /// PUBREL came: the identifier names a new message from now on. Whether it was in use.
     pub fn release(&mut self, id: u16) -> bool {
-        self.received.remove(&id)
+        self.taken.remove(&id);
+        self.received.remove(&id) || self.begun.remove(&id).is_some()
     }
 }
 
@@ -172,6 +188,18 @@ mod tests {
         r.subscribe(">", AtLeastOnce, 30).unwrap();
         assert_eq!([r.granted(b"x", 30), r.granted(b"$x", 31)], [None, None]);
         assert_eq!(r.consumer_filters(), ["$MQTT.msgs.>"]);
+    }
+
+    #[test]
+    fn a_message_keeps_its_number_until_it_is_known_to_be_published() {
+        let mut r = Record::new("c", "1".into(), false);
+        let (one, two) = (r.receive(1), r.receive(2));
+        let mut r = Record::decode(&r.encode(), "c").unwrap();
+        assert!(![one, two].contains(&r.receive(3)));
+        assert_eq!(r.receive(2), two);
+        assert!(r.published());
+        assert_eq!([r.receive(2), r.receive(1)], [Ok(None), one]);
+        assert!(r.release(2) && ![two, Ok(None)].contains(&r.receive(2)));
     }
 
     #[test]
