@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Foreign clients and the reference server against this workspace's `gust`.
 #
-#   tests/foreign.sh [SUITE…]        suites: cli operator reload tls py node websocket mqtt backup import crash differential
+#   tests/foreign.sh [SUITE…]        suites: cli cluster operator reload tls py node websocket mqtt backup import crash differential
 #
 # GUST_BINARY   the server to test (default: the debug build, whose assertions are on)
 # GUST_PREVIOUS an earlier build; adds the suite upgrade
@@ -66,6 +66,7 @@ references() {
 }
 
 suite_cli() { nats_cli && python3 tests/foreign/cli.py; }
+suite_cluster() { nats_cli && python3 tests/foreign/cluster.py; }
 suite_operator() { nats_cli && nsc && python3 tests/foreign/operator.py; }
 suite_tls() { have openssl || { missing tls "openssl is not installed"; return 1; }
     nats_cli && nsc && python3 tests/foreign/tls.py; }
@@ -124,7 +125,7 @@ suite_websocket() {
 }
 
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(cli operator reload tls py node websocket mqtt backup import crash differential ${GUST_PREVIOUS:+upgrade})
+[ ${#suites[@]} -gt 0 ] || suites=(cli cluster operator reload tls py node websocket mqtt backup import crash differential ${GUST_PREVIOUS:+upgrade})
 have python3 || { missing all "python3 is not installed"; suites=(); }
 status=0
 server || { suites=(); status=1; }

@@ -3,12 +3,14 @@
 //! and are replaced as a whole on reload; this stays.
 
 use crate::extensions::Extensions;
+use crate::jetstream::usage::Usage;
 use crate::route::link::Way;
 use crate::subscription::Subscription;
 use bytes::Bytes;
 use gust_cluster::told::{Place, Told};
 use gust_config::options::accounts::JetStreamAccountLimits;
 use gust_interest::{Announced, SharedSublist};
+use gust_node::io::Tier;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
@@ -74,10 +76,10 @@ pub struct JetStreamUse {
     tiers: RwLock<BTreeMap<String, JetStreamAccountLimits>>,
     /// Whether the account may use JetStream.
     pub enabled: AtomicBool,
-    /// Visible bytes in memory streams.
-    pub memory: AtomicI64,
-    /// Visible bytes in file streams.
-    pub storage: AtomicI64,
+    /// Visible bytes in its streams.
+    pub used: Usage,
+    /// It has `tiers`.
+    is_tiered: AtomicBool,
     /// Heap bytes of its messages that wait for the log, see [`crate::jetstream::backlog`].
     pub waiting: AtomicI64,
     /// Answered API calls.
@@ -99,6 +101,7 @@ impl JetStreamUse {
         // An account with other tiers only has JetStream, though no stream fits.
         let limits = account.jetstream.as_ref().or_else(|| tiers.values().next());
         self.set_limits(limits);
+        self.is_tiered.store(!tiers.is_empty(), Relaxed);
         *self.tiers.write() = tiers;
     }
 
@@ -112,13 +115,17 @@ impl JetStreamUse {
         *self.limits.read()
     }
 
-    /// Whether the account uses all it may of this storage.
-    pub fn exceeded(&self, memory: bool) -> bool {
-        let limits = self.limits.read();
-        let Some(l) = &*limits else { return false };
-        let (max, used) =
-            if memory { (l.max_memory, &self.memory) } else { (l.max_store, &self.storage) };
-        max >= 0 && used.load(Relaxed) >= max
+    /// Bytes that are left for streams of this tier, negative beyond the limit; `None`: there is
+    /// no limit. That of a tier is for one replica, that of a whole account for all.
+    pub fn left(&self, tier: Tier) -> Option<i64> {
+        let max = |l: &JetStreamAccountLimits| {
+            Some(if tier.memory { l.max_memory } else { l.max_store }).filter(|max| *max >= 0)
+        };
+        if self.is_tiered.load(Relaxed) {
+            let name = ["R1", "R2", "R3", "R4", "R5"].get(tier.others)?;
+            return Some(max(self.tiers.read().get(*name)?)? - self.used.of(tier));
+        }
+        Some(max(self.limits.read().as_ref()?)? - self.used.total(tier.memory))
     }
 }
 

@@ -24,6 +24,8 @@ pub enum Cause {
     ForeignStreams,
     /// Streams lost acknowledged messages.
     Lost,
+    /// Groups have work and do not move.
+    Stalled,
     /// The list of streams cannot be written.
     Registry,
     /// The configuration names connections that this version does not have.
@@ -113,6 +115,12 @@ impl Board {
     /// What is wrong for this cause.
     pub fn of(&self, cause: Cause) -> Vec<Reason> {
         self.0.lock().get(&cause).cloned().unwrap_or_default()
+    }
+
+    /// All that is wrong, each with its cause.
+    pub fn by_cause(&self) -> Vec<(Cause, Reason)> {
+        let board = self.0.lock();
+        board.iter().flat_map(|(cause, all)| all.iter().map(|r| (*cause, r.clone()))).collect()
     }
 
     /// All that is wrong, the most important first.

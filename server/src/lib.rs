@@ -27,6 +27,7 @@ pub mod load;
 pub mod log;
 pub mod monitor;
 pub mod mqtt;
+pub mod operate;
 pub mod operators;
 pub mod probe;
 pub mod protocol_log;

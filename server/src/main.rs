@@ -27,6 +27,7 @@ fn main() -> ExitCode {
         CliOutcome::ConfigDiff(request) => config_diff::run(&request),
         CliOutcome::Import(request) => import::run(&request),
         CliOutcome::Health(target) => probe::run(&program, target.as_deref()),
+        CliOutcome::Cluster(command) => gust_server::operate::run(&command),
         CliOutcome::Signal(request) => run::signal(&program, &request),
         CliOutcome::Run(options) => run::run(&program, &options),
     }

@@ -103,6 +103,7 @@ fn serve(program: &str, cli: &CliOptions, loaded: Loaded, log: &Log) -> Result<E
         jetstream::hand_over(&server, recovered);
     }
     system::start_events(&server);
+    jetstream::watch::start(&server);
     in_force::begin(&server, &runtime);
     let ended = runtime.block_on(main_loop(program, &server, log));
     let code = match ended {

@@ -4,6 +4,7 @@
 
 pub mod access;
 pub mod apply;
+pub mod cluster;
 pub mod config_diff;
 pub mod explain;
 pub mod flags;
@@ -42,6 +43,8 @@ pub enum CliOutcome {
     Signal(SignalRequest),
     /// Let streams of this server go on without what its store has lost, and end.
     AcceptLoss(Box<CliOptions>),
+    /// Look after a cluster, and end.
+    Cluster(Box<cluster::ClusterCommand>),
     /// `auth explain`: decide, print, and end.
     Explain(Box<explain::ExplainRequest>),
     /// Check the file (`-t`) or start.
@@ -145,6 +148,7 @@ where
         match command.as_str() {
             "import" => return import::parse(rest),
             "auth" => return explain::parse(rest),
+            "cluster" | "doctor" | "node" => return cluster::parse(command, rest),
             "config" => return config_diff::parse(rest),
             "store" => return store::parse(rest),
             _ => {}

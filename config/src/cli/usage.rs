@@ -92,6 +92,10 @@ const GROUPS: [(&str, &[(&str, &str)]); 8] = [
 /// Commands and what they do. The manual and the completions are made from their help texts.
 const COMMANDS: &[(&str, &str)] = &[
     ("auth explain", "Why somebody may or may not publish or subscribe"),
+    ("cluster level", "Show or raise the level of a cluster"),
+    ("cluster rescue", "Go on after a majority of the servers is lost"),
+    ("doctor", "What is wrong with a server or its cluster, and what to do"),
+    ("node rejoin", "Let a server whose store is refused join as a new one"),
     ("config diff", "What a reload would change, and what needs a restart"),
     ("health", "Whether the server on this machine is healthy"),
     ("import", "Copy streams from the files of a stopped nats-server"),

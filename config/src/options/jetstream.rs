@@ -43,6 +43,10 @@ pub struct JetStreamOptions {
     pub not_strict: bool,
     /// Replicas must differ in the server tag with this prefix; lower case, or empty.
     pub unique_tag: String,
+    /// How long a server may be away before others get its replicas; 0: for ever.
+    pub replace_after_ns: Option<i64>,
+    /// How long leaders stay where they are before they are spread evenly; 0: for ever.
+    pub balance_after_ns: Option<i64>,
     /// `will_extend`, `no_extend` or empty.
     pub extension_hint: String,
     /// Bytes sent to catching up replicas and not acknowledged; 0: default.
@@ -175,6 +179,8 @@ fn field(js: &mut JetStreamOptions, key: &str, node: &Node, report: &mut Report)
         "extension_hint" => js.extension_hint = report.string(node).unwrap_or_default(),
         "limits" => limits(&mut js.limits, node, report),
         "tpm" => js.tpm = tpm(js, node, report),
+        "replace_after" => js.replace_after_ns = report.duration(node),
+        "balance_after" => js.balance_after_ns = report.duration(node),
         "unique_tag" => {
             js.unique_tag = report.string(node).unwrap_or_default().trim().to_lowercase();
         }

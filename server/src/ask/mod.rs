@@ -3,7 +3,7 @@
 mod address;
 mod login;
 mod peer;
-mod secure;
+pub(crate) mod secure;
 
 use crate::clock;
 use address::Address;

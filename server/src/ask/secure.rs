@@ -32,7 +32,8 @@ pub(super) fn shake(
     Ok(StreamOwned::new(session, tcp))
 }
 
-fn config(access: &Access) -> Result<ClientConfig, String> {
+/// TLS as the flags say.
+pub(crate) fn config(access: &Access) -> Result<ClientConfig, String> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let roots = Arc::new(match &access.tls_ca {
         Some(file) => authorities(file)?,

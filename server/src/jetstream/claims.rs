@@ -85,13 +85,18 @@ impl Promised {
         Self { server: server.clone(), js: js.clone(), asset: Some(asset) }
     }
 
-    /// The stream has it. `then` follows when the registry knows.
-    pub fn kept(mut self, then: impl FnOnce() + Send + 'static) {
+    /// The stream has it since `term`, 0 without replicas. `then` follows when the registry knows.
+    pub fn kept(mut self, term: u64, then: impl FnOnce() + Send + 'static) {
         let Some(asset) = self.asset.take() else { return };
         let group = asset.group;
         if asset.is_logged() {
             let config = config_text(&asset.config);
-            return shell::change(&self.server, AssetChange::Updated { group, config }, then);
+            let version = self.js.cluster.as_ref().map(|_| (term, 0));
+            return shell::change(
+                &self.server,
+                AssetChange::Updated { group, config, version },
+                then,
+            );
         }
         self.js.assets.set_config(group, asset.config);
         then();

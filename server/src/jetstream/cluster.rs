@@ -4,7 +4,7 @@
 //! What is decided is in `gust_cluster::found` and `gust_node::meta`. Here is the thread that
 //! gives them time and news of the others, and keeps what a server promised.
 
-use super::candidates::Candidate;
+use super::admission::{self, Admission, Barred};
 use super::copy::Copies;
 use super::{JetStream, shell};
 use crate::clock;
@@ -14,13 +14,14 @@ use crate::server::Server;
 use crate::shard::Shard;
 use arc_swap::ArcSwap;
 use bytes::BytesMut;
+use gust_cluster::doctor::Fault;
 use gust_cluster::forward::{Call, Forward};
 use gust_cluster::found::{self, ClusterId, Effect, Found, Founding, Here, Join, Node, NodeId};
 use gust_cluster::frame::{self, put_json};
 use gust_cluster::group::{Messages, put_messages};
 use gust_cluster::view::{ViewEnd, ViewId};
 use gust_jetstream::api::info::PeerInfo;
-use gust_jetstream::registry::server_of;
+use gust_jetstream::registry::{AssetChange, ClusterChange, server_of};
 use gust_node::assets::{self, META_GROUP};
 use gust_node::engine::Input;
 use gust_raft::codec;
@@ -28,6 +29,7 @@ use gust_raft::eraftpb::{Message, MessageType};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
@@ -35,6 +37,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(100);
 /// How often a server that is not in the cluster says so, and asks to be let in.
 const ASK: i64 = 250_000_000;
+/// Servers that are started together have found each other after so long, ns.
+const TOGETHER: i64 = 3_000_000_000;
 
 /// Who lacks more entries than this is not counted as up to date.
 const CURRENT: u64 = 64;
@@ -57,16 +61,24 @@ pub struct Cluster {
     ways: ArcSwap<BTreeMap<u64, Arc<Peer>>>,
     /// Streams that are copied from them.
     pub copies: Copies,
-}
-
-impl Default for Cluster {
-    fn default() -> Self {
-        let (tx, rx) = channel();
-        Self { tx, rx: Mutex::new(Some(rx)), ways: ArcSwap::default(), copies: Copies::default() }
-    }
+    /// Whose stores are taken.
+    pub admission: Admission,
+    led: Mutex<BTreeMap<u64, i64>>,
+    /// New leaders that replicas here have seen.
+    pub elections: AtomicU64,
+    /// By server, its streams and how many of them have replicas. Counted once a second, and kept
+    /// up in between by who places streams.
+    pub load: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
 impl Cluster {
+    /// No others are known yet.
+    pub fn new(admission: Admission) -> Self {
+        let (tx, rx) = channel();
+        let (ways, copies, led, elections, load) = Default::default();
+        Self { tx, rx: Mutex::new(Some(rx)), ways, copies, admission, led, elections, load }
+    }
+
     /// The server with that replica of the registry, if it is connected.
     pub fn peer(&self, replica: u64) -> Option<Arc<Peer>> {
         self.ways.load().get(&replica).cloned()
@@ -84,22 +96,20 @@ impl Cluster {
         ways.iter().filter(|(_, peer)| peer.is_up()).map(|(replica, _)| *replica).collect()
     }
 
-    /// The servers that may get a stream, this one too.
-    pub fn candidates(&self, here: &Server, js: &JetStream) -> Vec<Candidate> {
-        let own = Candidate {
-            replica: js.assets.replica(),
-            tags: here.options.load().server_tags.clone(),
-            why_not: js.unable().map(str::to_owned),
-        };
-        let ways = self.ways.load();
-        let others = ways.iter().filter(|(_, peer)| peer.is_up()).map(|(replica, peer)| {
-            let about = peer.about();
-            let gust = about.gust.clone().unwrap_or_default();
-            let unable = if about.ldm { "it is about to stop" } else { &gust.unable };
-            let why_not = (!unable.is_empty()).then(|| unable.to_owned());
-            Candidate { replica: *replica, tags: gust.tags, why_not }
-        });
-        others.chain([own]).collect()
+    /// The replica of `group` here has a new leader, or none.
+    pub fn set_led(&self, group: u64, is_led: bool) {
+        let mut led = self.led.lock();
+        if is_led {
+            led.insert(group, clock::now());
+            self.elections.fetch_add(1, Relaxed);
+        } else {
+            led.remove(&group);
+        }
+    }
+
+    /// Since when a group has its leader, ns.
+    pub fn led_since(&self, group: u64) -> Option<i64> {
+        self.led.lock().get(&group).copied()
     }
 
     /// Name and store of the server with that replica, also before they are recorded.
@@ -185,10 +195,12 @@ pub fn peers(server: &Server, js: &JetStream, group: u64) -> Vec<PeerInfo> {
 pub fn peer(server: &Server, js: &JetStream, replica: u64, lag: u64) -> PeerInfo {
     let Some(cluster) = &js.cluster else { return PeerInfo::default() };
     let (name, node) = cluster.server(server, js, replica).unwrap_or_default();
-    let offline = replica != js.assets.replica() && cluster.peer(replica).is_none();
-    let current = !offline && lag <= CURRENT;
-    let peer = node.get(..8).unwrap_or_default().to_owned();
-    PeerInfo { name, current, offline, lag, peer, ..PeerInfo::default() }
+    let way = cluster.peer(replica);
+    let offline = replica != js.assets.replica() && way.as_ref().is_none_or(|p| p.is_silent());
+    let (current, peer) =
+        (!offline && lag <= CURRENT, node.get(..8).unwrap_or_default().to_owned());
+    let active = way.map_or(0, |p| (clock::now() - p.control.last_activity.load(Relaxed)).max(1));
+    PeerInfo { name, current, offline, active, lag, peer, pending: false }
 }
 
 /// Tells a server which replica of the registry it has.
@@ -196,7 +208,7 @@ pub fn welcome(server: &Server, js: &JetStream, to: &assets::Server) {
     let node = node_of(&to.node);
     let peer = server.routes.peers().into_iter().find(|p| node.is_some() && of(p) == node);
     let cluster = js.identity.lock().promise.cluster().map_or([0; 16], |cluster| cluster.id);
-    let welcome = Join::Welcome { cluster, level: 1, replica: to.replica };
+    let welcome = Join::Welcome { cluster, level: js.assets.level(), replica: to.replica };
     if let Some(peer) = peer {
         peer.control.say(|out| put_json(out, frame::Kind::Join, &welcome));
     }
@@ -252,13 +264,12 @@ pub fn start(server: &Arc<Server>, js: &Arc<JetStream>) {
         speak: BTreeMap::new(),
         asked: 0,
         failed: false,
+        is_new: js.assets.replica() == 0,
+        is_complete: false,
         unable: None,
     };
-    if js.assets.replica() > 0 {
-        js.health.set(Cause::Apart, vec![no_leader()]);
-    }
+    js.health.set(Cause::Apart, vec![no_leader()]);
     if let Some(cluster) = runner.founding.cluster() {
-        js.health.set(Cause::Apart, vec![no_leader()]);
         runner.enter(cluster);
     }
     let js = Arc::downgrade(js);
@@ -299,6 +310,11 @@ fn is_ours(js: &JetStream, cluster: &found::Cluster) -> bool {
     founders.all(|(member, replica)| node(replica).is_none_or(|node| node == Some(*member)))
 }
 
+/// Whether a rescue here gave that store up: what it remembers does not count.
+fn is_lost(js: &JetStream, node: NodeId) -> bool {
+    js.cluster.as_ref().is_some_and(|cluster| cluster.admission.lost().contains(&name_of(node)))
+}
+
 fn no_leader() -> Reason {
     Reason::server(Kind::JetStream, "JetStream has not established contact with a meta leader")
 }
@@ -315,6 +331,10 @@ struct Runner {
     asked: i64,
     /// The log takes nothing more, and the streams were told.
     failed: bool,
+    /// It was in no cluster when it started.
+    is_new: bool,
+    /// All servers that its routes name are connected.
+    is_complete: bool,
     /// Why new streams are not made here, as the others know it.
     unable: Option<&'static str>,
 }
@@ -326,15 +346,23 @@ impl Runner {
                 fx.push(Effect::Stranger { peer, cluster });
             }
             News::Found(from, found) => self.founding.heard(from, found, clock::now(), fx),
-            News::Join(_, Join::Ask(node)) => self.admit(&node),
+            News::Join(from, Join::Ask(node)) if self.peers.contains_key(&from) => {
+                self.admit(&node)
+            }
             News::Join(_, Join::Welcome { replica, cluster, .. })
                 if (js.assets.replica() == 0 || js.assets.is_forgetful())
                     && self.is_ours(cluster) =>
             {
                 self.tell(Input::Join(replica, Vec::new()));
             }
-            News::Join(_, Join::Welcome { .. }) => {}
-            News::Join(_, Join::Refuse { why }) => tracing::error!("JetStream: {why}"),
+            News::Join(from, Join::Refuse { why, kind, node })
+                if node == self.node && !is_lost(js, from) =>
+            {
+                let why = admission::refusal(kind, &self.server.name, why);
+                self.server.extensions.get::<Barred>().0.lock().get_or_insert(why);
+                self.server.routes.stir();
+            }
+            News::Join(..) => {}
             News::Speaks(node, replica) => drop(self.speak.insert(node, replica)),
         }
     }
@@ -386,6 +414,7 @@ impl Runner {
         }
         if now - self.asked >= ASK {
             self.asked = now;
+            self.set_first_level(js);
             match self.founding.cluster() {
                 Some(_) => self.ask(js),
                 None => self.founding.repeat(fx),
@@ -397,7 +426,10 @@ impl Runner {
     /// Sees who is connected; returns the replicas of those that are gone.
     fn look(&mut self, js: &JetStream, now: i64, fx: &mut Vec<Effect>) -> Vec<u64> {
         let up = self.server.routes.peers().into_iter().filter(|peer| peer.is_up());
-        let up: BTreeMap<_, _> = up.filter_map(|peer| Some((of(&peer)?, peer))).collect();
+        let mut up: BTreeMap<_, _> = up.filter_map(|peer| Some((of(&peer)?, peer))).collect();
+        if let Some(cluster) = &js.cluster {
+            up.retain(|node, peer| cluster.admission.admits(&js.assets, peer, *node));
+        }
         let lack: Vec<String> = self
             .server
             .routes
@@ -407,6 +439,7 @@ impl Runner {
             .map(|p| p.about().server_id.clone())
             .collect();
         let servers = self.server.routes.mesh().named(|id| !lack.iter().any(|l| l == id));
+        self.is_complete = up.len() + 1 >= servers.max(2);
         // Who has a replica already founds no other cluster, also if it has forgotten which its own is.
         let here = Here { servers, stores: js.assets.replica() == 0 };
         self.founding.change(here, now, fx);
@@ -434,6 +467,23 @@ impl Runner {
         gone
     }
 
+    /// A new cluster has no version to go back to: it begins at the level of its founders.
+    fn set_first_level(&mut self, js: &JetStream) {
+        let Some(cluster) = self.founding.cluster().filter(|c| c.members.contains(&self.node))
+        else {
+            return;
+        };
+        let level_of = |node| Some(self.peers.get(node)?.about().gust.as_ref()?.level);
+        let others = cluster.members.iter().chain(self.peers.keys()).filter(|n| **n != self.node);
+        let Some(level) = others.map(level_of).fold(Some(admission::level()), Option::min) else {
+            return;
+        };
+        self.is_new &= level > js.assets.level();
+        if self.is_new && js.assets.leads() {
+            shell::change(&self.server, AssetChange::Cluster(ClusterChange::Level(level)), || {});
+        }
+    }
+
     /// Asks to be let in, or to be known under its name of today.
     fn ask(&self, js: &JetStream) {
         let Some(cluster) = self.founding.cluster() else { return };
@@ -458,9 +508,12 @@ impl Runner {
 
     fn reasons(&self, js: &JetStream) -> Vec<Reason> {
         // Where servers are started one after the other, the next one comes when this one is
-        // well: so it is as long as there is no cluster.
+        // well: so it is as long as there is no cluster, and none is about to be founded.
         let has_none = self.founding.cluster().is_none() && js.assets.replica() == 0;
-        let is_well = js.assets.leader() > 0 || has_none;
+        let waits = has_none && !self.is_complete && clock::now() - self.server.start > TOGETHER;
+        let me = js.assets.replica();
+        let is_recorded = js.assets.read(|r| r.servers().any(|s| s.replica == me));
+        let is_well = (js.assets.leader() > 0 && is_recorded) || waits;
         if !is_well {
             return vec![no_leader()];
         }
@@ -487,6 +540,13 @@ impl Runner {
                     self.enter(&cluster);
                 }
                 Effect::Stranger { peer, .. } => {
+                    if let Some((cluster, peer)) = js.cluster.as_ref().zip(self.peers.get(&peer)) {
+                        let why = "its store belongs to another cluster".to_owned();
+                        cluster.admission.note(
+                            peer,
+                            admission::refusal(Fault::StoreCopied, peer.about().name(), why),
+                        );
+                    }
                     let peer = self.peers.get(&peer).map(|peer| peer.about());
                     let name = peer.as_ref().map_or("a server", |about| about.name());
                     tracing::error!(

@@ -1,13 +1,12 @@
 //! What a stream is told of its surroundings.
 
-use crate::account::AccountState;
 use crate::shard::Shard;
 use gust_config::options::jetstream::JetStreamLimits;
 use gust_jetstream::stream::{BatchLimits, Facts};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The facts of now for a stream of `account`; `memory`: where it stores.
-pub fn facts(shard: &Shard, account: &AccountState, memory: bool) -> Facts {
+/// The facts of now for a stream; `memory`: where it stores.
+pub fn facts(shard: &Shard, memory: bool) -> Facts {
     let options = shard.server.options.load();
     let batch = batch_limits(&options.jetstream.limits);
     let (room, open) = (batch.room, shard.server.backlog.batches.load(Relaxed).max(0) as usize);
@@ -18,7 +17,6 @@ pub fn facts(shard: &Shard, account: &AccountState, memory: bool) -> Facts {
         ..Facts::default()
     };
     if let Some(js) = &*shard.server.jetstream.look() {
-        facts.account_full = account.jetstream.exceeded(memory);
         facts.server_full = js.limits.exceeded(memory)
             || (!memory
                 && (js.limits.is_low() || js.lane.state.is_full() || js.lane.state.is_fenced()));

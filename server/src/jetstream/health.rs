@@ -9,7 +9,7 @@ use gust_node::store::has_handles;
 use std::sync::Arc;
 
 /// Why publishes are refused, if the disk is the reason.
-fn no_room(js: &JetStream) -> Option<Reason> {
+pub(super) fn no_room(js: &JetStream) -> Option<Reason> {
     if let Err(why) = has_handles(&*js.stores.disk) {
         let text = format!("JetStream: new streams and, in time, publishes are refused: {why}");
         return Some(Reason::server(Kind::JetStream, text));
@@ -108,7 +108,7 @@ pub async fn reasons(server: &Arc<Server>, js: &JetStream, o: &Options) -> Vec<R
 }
 
 /// Names the messages that cannot be read, or the first of them.
-fn damaged(account: &str, stream: &str, seqs: &[u64]) -> String {
+pub(super) fn damaged(account: &str, stream: &str, seqs: &[u64]) -> String {
     let mut ranges: Vec<(u64, u64)> = Vec::new();
     for seq in seqs {
         match ranges.last_mut() {

@@ -9,10 +9,10 @@ use gust_node::store::Stores;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+pub mod admission;
 pub mod api;
 pub mod backlog;
 mod bindings;
-pub mod candidates;
 pub mod checkpoint;
 mod claims;
 pub mod cluster;
@@ -20,7 +20,9 @@ pub mod copy;
 mod elections;
 pub mod encryption;
 mod facts;
+pub mod fleet;
 pub mod foreign;
+pub mod groups;
 pub mod health;
 pub mod lane;
 pub mod limits;
@@ -32,8 +34,10 @@ pub mod shell;
 pub mod slot;
 mod space;
 pub mod switch;
+pub mod usage;
 pub mod visit;
 mod volatile;
+pub mod watch;
 
 pub use recovery::{hand_over, start, stop};
 

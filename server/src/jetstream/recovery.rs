@@ -2,6 +2,7 @@
 //! serving streams, and back.
 
 use super::JetStream;
+use super::admission::{self, Admission, Barred};
 use super::checkpoint::Checkpointer;
 use super::claims::Claims;
 use super::cluster::{self, Cluster};
@@ -17,6 +18,7 @@ use crate::clock;
 use crate::health::{Board, Cause, Kind, Reason};
 use crate::server::Server;
 use gust_account::AccountSet;
+use gust_cluster::doctor::Finding;
 use gust_config::Options;
 use gust_config::options::jetstream::JetStreamOptions;
 use gust_node::Unused;
@@ -58,6 +60,9 @@ pub enum OpenError {
     /// The store directory is one of nats-server.
     #[error("{}", .0.summary(.1))]
     Foreign(Foreign, PathBuf),
+    /// The cluster does not take this store.
+    #[error("{}; {}", .0.what, .0.remedy)]
+    Barred(Box<Finding>),
     /// Anything else.
     #[error("{0}")]
     Failed(String),
@@ -100,6 +105,11 @@ pub fn start(server: &Arc<Server>) -> Result<Option<Recovered>, String> {
             server.health.set(Cause::JetStreamOff, vec![Reason::server(Kind::JetStream, text)]);
             Ok(None)
         }
+        Err(OpenError::Barred(why)) => {
+            admission::tell_barred(&server.health, &why);
+            *server.extensions.get::<Barred>().0.lock() = Some(*why);
+            Ok(None)
+        }
         Err(e) => Err(e.to_string()),
     }
 }
@@ -111,6 +121,7 @@ pub fn put(server: &Server, opened: Opened, rules: &AccountSet) -> Recovered {
         let state = server.accounts.get_or_make(&account.name);
         state.jetstream.allow(account);
     }
+    *server.extensions.get::<Barred>().0.lock() = None;
     server.jetstream.put(Arc::new(opened.js));
     opened.streams
 }
@@ -134,7 +145,8 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
         return Err(OpenError::Foreign(foreign, root));
     }
     let failed = |e: &dyn Display| format!("JetStream in {shown}: {e}");
-    let disk = encryption::prepare(lock(&root)?, js).map_err(|e| failed(&e))?;
+    let disk = encryption::prepare(lock_unless_barred(&root, &server.name)?, js)
+        .map_err(|e| failed(&e))?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
     tracing::info!("Starting JetStream");
     let begun = Instant::now();
@@ -177,7 +189,7 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
     let shared = JetStream {
         store_dir: shown,
         identity: parking_lot::Mutex::new(identity),
-        cluster: server.routes.is_on.then(Cluster::default),
+        cluster: server.routes.is_on.then(|| Cluster::new(Admission::begin(&*stores.disk))),
         stores,
         lane,
         checkpointer: checkpoint.0,
@@ -218,6 +230,22 @@ fn health_beside(foreign: &Foreign, root: &Path) -> Board {
         health.set(Cause::ForeignStreams, vec![Reason::server(Kind::JetStream, text)]);
     }
     health
+}
+
+fn lock_unless_barred(root: &Path, name: &str) -> Result<RealDisk, OpenError> {
+    let disk = lock(root)?;
+    match admission::barred(&disk, name) {
+        None => Ok(disk),
+        Some(why) if admission::has_expired(&why) => {
+            let to = admission::put_aside(root)?;
+            tracing::warn!(
+                "JetStream: joining anew; the store that was removed is in {}",
+                to.display()
+            );
+            lock(root)
+        }
+        Some(why) => Err(OpenError::Barred(Box::new(why))),
+    }
 }
 
 fn lock(root: &Path) -> Result<RealDisk, OpenError> {

@@ -17,7 +17,7 @@ use gust_jetstream::registry::{AssetChange, count_of, server_of};
 use gust_jetstream::stream::Facts;
 use gust_node::assets::META_GROUP;
 use gust_node::engine::{Engine, Input, Next};
-use gust_node::io::{Account, Around, Effects, Output, Outputs, Submission, Told};
+use gust_node::io::{Account, Around, Effects, Output, Outputs, Submission, Tier, Told};
 use gust_node::store::remove_deleted;
 use gust_node::{Room, StreamCall, StreamMail, Unused};
 use gust_raft::Ticket;
@@ -51,6 +51,11 @@ impl Streams {
     /// one that is [`Unused`].
     pub fn look<T>(&self, group: u64, f: impl FnOnce(&Member) -> T) -> Option<T> {
         self.engine.borrow().get(group).map(f)
+    }
+
+    /// Runs `f` with each that is not [`Unused`], and wakes none; `None`: it is away.
+    pub fn each<T>(&self, f: impl Fn(&Member) -> T) -> Vec<(u64, Option<T>)> {
+        self.engine.borrow().members().map(|(group, member)| (group, member.map(&f))).collect()
     }
 
     /// Whether all of them have taken in what came for them.
@@ -104,8 +109,13 @@ impl Around<AccountState> for Shard {
         self.server.accounts.get_or_make(name)
     }
 
-    fn facts(&self, account: &AccountState, memory: bool) -> Facts {
-        super::facts::facts(self, account, memory)
+    fn facts(&self, _: &AccountState, memory: bool) -> Facts {
+        super::facts::facts(self, memory)
+    }
+
+    fn facts_in(&self, account: &AccountState, memory: bool, tier: Tier) -> Facts {
+        let account_full = account.jetstream.left(tier).is_some_and(|left| left <= 0);
+        Facts { account_full, ..self.facts(account, memory) }
     }
 
     fn is_taken(&self, consumer: &[u8], taker: &Taker) -> bool {
@@ -326,12 +336,9 @@ impl Shard {
             Output::Batches(change) => {
                 server.backlog.batches.fetch_add(change, Relaxed);
             }
-            Output::Stored { account, memory, change } => self.with_jetstream(|js| {
-                let (account, server) = match memory {
-                    true => (&account.jetstream.memory, &js.limits.memory),
-                    false => (&account.jetstream.storage, &js.limits.storage),
-                };
-                account.fetch_add(change, Relaxed);
+            Output::Stored { account, memory, tier, change } => self.with_jetstream(|js| {
+                account.jetstream.used.book(tier, change);
+                let server = if memory { &js.limits.memory } else { &js.limits.storage };
                 server.fetch_add(change, Relaxed);
             }),
             Output::Waits { account, change } => {
@@ -368,6 +375,7 @@ impl Shard {
             Output::Propose { to, data } => self.with_cluster(|c| c.propose(to, &data)),
             Output::Leads { group, replica } => {
                 self.with_jetstream(|js| js.assets.set_leader(group, server_of(replica)));
+                self.with_cluster(|c| c.set_led(group, replica > 0));
             }
             Output::Election(election) => {
                 if let Some(js) = self.server.jetstream.get() {

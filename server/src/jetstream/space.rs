@@ -111,6 +111,8 @@ pub fn watch(server: &Arc<Server>, js: &Arc<JetStream>) {
             }
             if let Some(cluster) = &js.cluster {
                 cluster.copies.tidy(&js);
+                let records = js.lane.state.records.load(Relaxed);
+                cluster.admission.keep(&*js.stores.disk, records, js.assets.level());
             }
             refused.tell(&server);
             let full = js.limits.used_up();

@@ -15,6 +15,8 @@ pub struct Options {
     pub js_enabled_only: bool,
     /// Not the streams.
     pub js_server_only: bool,
+    /// Whether the registry has a leader, and not the streams.
+    pub js_meta_only: bool,
     /// Only this account's streams.
     pub account: String,
     /// Only this stream.
@@ -87,7 +89,8 @@ impl Options {
     pub fn from_query(q: &Query) -> Result<Self, String> {
         Ok(Self {
             js_enabled_only: q.bool("js-enabled-only")? || q.bool("js-enabled")?,
-            js_server_only: q.bool("js-server-only")? || q.bool("js-meta-only")?,
+            js_server_only: q.bool("js-server-only")?,
+            js_meta_only: q.bool("js-meta-only")?,
             account: q.get("account").to_owned(),
             stream: q.get("stream").to_owned(),
             consumer: q.get("consumer").to_owned(),
@@ -103,7 +106,8 @@ impl Options {
         let text = |key: &str| o[key].as_str().unwrap_or_default().to_owned();
         Self {
             js_enabled_only: flag("js-enabled-only") || flag("js-enabled"),
-            js_server_only: flag("js-server-only") || flag("js-meta-only"),
+            js_server_only: flag("js-server-only"),
+            js_meta_only: flag("js-meta-only"),
             account: text("account"),
             stream: text("stream"),
             consumer: text("consumer"),
@@ -149,6 +153,9 @@ pub async fn healthz(server: &Arc<Server>, o: &Options) -> Health {
     }
     if o.js_enabled_only {
         return Health::ok();
+    }
+    if o.js_meta_only {
+        return Health::of(&js.map_or(Vec::new(), |js| js.health.of(Cause::Apart)), o.details);
     }
     let mut reasons = server.health.all();
     if let Some(js) = js {

@@ -4,7 +4,8 @@ use crate::account::AccountState;
 use crate::clock::{self, rfc3339};
 use crate::jetstream::JetStream;
 use crate::jetstream::api::{api_stats, reserved};
-use crate::jetstream::cluster::Cluster;
+use crate::jetstream::cluster::peer;
+use crate::jetstream::groups;
 use crate::jetstream::shell::Member;
 use crate::jetstream::visit::look;
 use crate::server::{API_LEVEL, Server};
@@ -13,9 +14,8 @@ use gust_config::options::jetstream::DEFAULT_SYNC_INTERVAL_NS;
 use gust_jetstream::config::StorageType;
 use gust_jetstream::json;
 use gust_jetstream::stream::{Stream, is_public};
-use gust_node::assets::{self, Asset};
+use gust_node::assets::Asset;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -40,6 +40,8 @@ pub struct Options {
     pub config: bool,
     /// Show of how many streams and consumers this server is the leader.
     pub raft: bool,
+    /// Only if this server leads the registry.
+    pub leader_only: bool,
     /// Skip this many accounts.
     pub offset: i64,
     /// At most this many; 0 = default.
@@ -49,8 +51,8 @@ pub struct Options {
 impl Options {
     /// Reads the query string.
     pub fn from_query(q: &Query) -> Result<Self, String> {
-        q.bool("leader-only")?;
         Ok(Self {
+            leader_only: q.bool("leader-only")?,
             account: q.get("acc").to_owned(),
             accounts: q.bool("accounts")?,
             streams: q.bool("streams")?,
@@ -67,6 +69,7 @@ impl Options {
         let flag = |key: &str| o[key].as_bool().unwrap_or(false);
         Self {
             account: o["account"].as_str().unwrap_or_default().to_owned(),
+            leader_only: false,
             accounts: flag("accounts"),
             streams: flag("streams"),
             consumers: flag("consumer"),
@@ -80,6 +83,9 @@ impl Options {
 
 /// The document.
 pub async fn jsz(server: &Arc<Server>, o: &Options) -> Result<Value, String> {
+    if o.leader_only && !leads(server) {
+        return Err("filtered response: not leader".to_owned());
+    }
     let mut m = Map::new();
     let Some(js) = server.jetstream.get() else {
         stats(&mut m, None, server);
@@ -103,9 +109,9 @@ pub async fn jsz(server: &Arc<Server>, o: &Options) -> Result<Value, String> {
     m.insert("streams".into(), all.len().into());
     m.insert("consumers".into(), sum("consumers").into());
     if o.raft {
-        let leads = |a: &&Asset| !a.is_shared() || leader(server, a).as_ref() == Some(&server.name);
-        m.insert("streams_leader".into(), all.iter().filter(leads).count().into());
-        m.insert("consumers_leader".into(), sum("consumers").into());
+        let led = || details.iter().filter(|d| d.leads);
+        m.insert("streams_leader".into(), led().count().into());
+        m.insert("consumers_leader".into(), led().map(|d| d.consumers).sum::<u64>().into());
     }
     m.insert("messages".into(), sum("messages").into());
     m.insert("bytes".into(), sum("bytes").into());
@@ -127,38 +133,33 @@ pub async fn jsz(server: &Arc<Server>, o: &Options) -> Result<Value, String> {
         }
     }
     m.insert("total".into(), enabled.len().into());
-    if let Some(meta) = js.cluster.as_ref().map(|cluster| meta(server, &js, cluster)) {
-        m.insert("meta_cluster".into(), meta);
+    if js.cluster.is_some() {
+        m.insert("meta_cluster".into(), meta(server, &js));
     }
     Ok(Value::Object(m))
 }
 
+/// Whether this server decides on streams, for itself or for its cluster.
+pub fn leads(server: &Server) -> bool {
+    server.jetstream.get().is_some_and(|js| js.cluster.is_none() || js.assets.leads())
+}
+
 /// The servers that decide on streams.
-fn meta(server: &Server, js: &JetStream, cluster: &Cluster) -> Value {
-    let (me, leader, there) = (js.assets.replica(), js.assets.leader(), cluster.there());
-    let servers = js.assets.servers();
-    // Of two with one name the newer took the other's place.
-    let newest =
-        |s: &&assets::Server| !servers.iter().any(|o| o.name == s.name && o.replica > s.replica);
-    let servers: Vec<&assets::Server> = servers.iter().filter(newest).collect();
-    let peer = |node: &str| node.get(..8).unwrap_or(node).to_owned();
-    let others = servers.iter().filter(|s| s.replica != leader).map(|s| {
-        let is_here = s.replica == me || there.contains(&s.replica);
-        json!({
-            "name": s.name, "current": is_here, "offline": !is_here, "active": 0,
-            "peer": peer(&s.node),
-        })
-    });
-    let mut m = Map::new();
-    m.insert("name".into(), server.cluster_name().into());
-    if let Some((name, node)) = cluster.server(server, js, leader) {
-        m.insert("leader".into(), name.into());
-        m.insert("peer".into(), peer(&node).into());
+fn meta(server: &Server, js: &JetStream) -> Value {
+    let (condition, mut replicas) = (js.assets.condition(), groups::of_registry(server, js));
+    let (leader, size) = (peer(server, js, js.assets.leader(), 0), replicas.len());
+    let mut m = json!({ "name": server.cluster_name() });
+    if !leader.name.is_empty() {
+        replicas.retain(|replica| replica.name != server.name);
+        (m["leader"], m["peer"]) = (leader.name.into(), leader.peer.into());
     }
-    m.insert("replicas".into(), others.collect());
-    m.insert("cluster_size".into(), servers.len().into());
-    m.insert("pending".into(), 0.into());
-    Value::Object(m)
+    m["replicas"] = json!(replicas);
+    m["cluster_size"] = size.into();
+    m["quorum_needed"] = condition.quorum().into();
+    let pending = condition.last.saturating_sub(condition.applied);
+    (m["pending"], m["pending_requests"], m["pending_infos"]) =
+        (pending.into(), pending.into(), 0.into());
+    m
 }
 
 /// The account that `o` names, as the list of accounts shows it.
@@ -179,7 +180,11 @@ pub async fn varz_block(server: &Server) -> Value {
     let Some(js) = server.jetstream.get() else { return json!({}) };
     let mut m = Map::new();
     stats(&mut m, Some(&js), server);
-    json!({ "config": config(server, &js), "stats": m, "limits": limits(server) })
+    let mut block = json!({ "config": config(server, &js), "stats": m, "limits": limits(server) });
+    if js.cluster.is_some() {
+        block["meta"] = meta(server, &js);
+    }
+    block
 }
 
 fn stats(m: &mut Map<String, Value>, js: Option<&Arc<JetStream>>, server: &Server) {
@@ -192,7 +197,12 @@ fn stats(m: &mut Map<String, Value>, js: Option<&Arc<JetStream>>, server: &Serve
     let accounts = server.accounts.all();
     let enabled = accounts.iter().filter(|a| a.jetstream.enabled.load(Relaxed)).count();
     m.insert("accounts".into(), if js.is_some() { enabled } else { 0 }.into());
-    m.insert("ha_assets".into(), 0.into());
+    // Raft groups: the registry's, and those of streams. Consumers have none of their own.
+    let shared = all.iter().filter(|a| a.target().len() > 1).count();
+    m.insert(
+        "ha_assets".into(),
+        (shared + usize::from(js.is_some_and(|js| js.cluster.is_some()))).into(),
+    );
     let total: u64 = accounts.iter().map(|a| a.jetstream.api_total.load(Relaxed)).sum();
     let errors: u64 = accounts.iter().map(|a| a.jetstream.api_errors.load(Relaxed)).sum();
     m.insert("api".into(), json!({ "level": API_LEVEL, "total": total, "errors": errors }));
@@ -233,6 +243,9 @@ fn config(server: &Server, js: &JetStream) -> Value {
     if !js.stores.domain.is_empty() {
         m.insert("domain".into(), js.stores.domain.as_str().into());
     }
+    if !o.jetstream.unique_tag.is_empty() {
+        m.insert("unique_tag".into(), o.jetstream.unique_tag.as_str().into());
+    }
     m.insert("compress_ok".into(), true.into());
     if js.strict {
         m.insert("strict".into(), true.into());
@@ -242,6 +255,7 @@ fn config(server: &Server, js: &JetStream) -> Value {
 
 struct Detail {
     group: u64,
+    leads: bool,
     messages: u64,
     bytes: u64,
     consumers: u64,
@@ -260,31 +274,15 @@ impl Detail {
 
 async fn details(server: &Arc<Server>, all: &[Asset], o: &Options) -> Vec<Detail> {
     let groups: Vec<u64> = all.iter().map(|a| a.group).collect();
-    let (o, name) = (o.clone(), server.name.clone());
+    let Some(js) = server.jetstream.get() else { return Vec::new() };
+    let (o, here) = (o.clone(), server.clone());
     let with_consumers = o.consumers;
     let effort =
         move |s: &Stream| u64::from(with_consumers) * s.consumers().count() as u64 * DOCUMENT;
-    let mut found = look(server, &groups, effort, move |a| detail(a, &o, &name)).await;
-    let shared: BTreeMap<u64, &Asset> =
-        all.iter().filter(|a| a.is_shared()).map(|a| (a.group, a)).collect();
-    for d in found.iter_mut().filter(|d| d.document.get("cluster").is_some()) {
-        if let Some(asset) = shared.get(&d.group) {
-            // Somebody else may lead it.
-            d.document["cluster"] =
-                leader(server, asset).map_or(json!({}), |l| json!({ "leader": l }));
-        }
-    }
-    found
+    look(server, &groups, effort, move |a| detail(a, &o, &here, &js)).await
 }
 
-/// Name of the server that leads a stream which several have, if it is known.
-fn leader(server: &Server, asset: &Asset) -> Option<String> {
-    let js = server.jetstream.get()?;
-    let replica = js.assets.home_of(asset.group, &asset.members, &[]);
-    js.cluster.as_ref()?.server(server, &js, replica).map(|(name, _)| name)
-}
-
-fn detail(a: &Member, o: &Options, server: &str) -> Detail {
+fn detail(a: &Member, o: &Options, server: &Server, js: &JetStream) -> Detail {
     let state = a.stream.state();
     let consumers = a.stream.consumers().filter(|c| is_public(c)).count() as u64;
     let mut m = Map::new();
@@ -294,7 +292,18 @@ fn detail(a: &Member, o: &Options, server: &str) -> Detail {
         let info = a.stream.info(now, false);
         m.insert("name".into(), a.stream.name().into());
         m.insert("created".into(), rfc3339(a.stream.identity().created).into());
-        m.insert("cluster".into(), json!({ "leader": server }));
+        let cluster = groups::of_stream(server, js, a.group_id(), &a.followers());
+        m.insert("cluster".into(), json!(cluster));
+        if o.raft && !cluster.raft_group.is_empty() {
+            let shared = a.stream.consumers().filter(|c| is_public(c) && a.replicates(c.config()));
+            let group = cluster.raft_group.replacen('S', "C", 1);
+            let rows: Vec<_> =
+                shared.map(|c| json!({ "name": c.name(), "raft_group": group })).collect();
+            m.insert("stream_raft_group".into(), cluster.raft_group.into());
+            if !rows.is_empty() {
+                m.insert("consumer_raft_groups".into(), rows.into());
+            }
+        }
         if o.config {
             m.insert("config".into(), value(&json::to_bytes(&info.config)));
         }
@@ -306,6 +315,7 @@ fn detail(a: &Member, o: &Options, server: &str) -> Detail {
                 .filter(|c| is_public(c))
                 .map(|c| {
                     let mut doc = a.stream.consumer_document(c, &c.info(now, &*a.account), now);
+                    doc.cluster = groups::of_consumer(server, js, a, c.config()).or(doc.cluster);
                     if !o.config {
                         doc.config = None;
                     }
@@ -319,6 +329,7 @@ fn detail(a: &Member, o: &Options, server: &str) -> Detail {
     }
     Detail {
         group: a.group_id(),
+        leads: !a.is_shared() || a.condition().leads(),
         messages: state.msgs,
         bytes: state.bytes,
         consumers,
@@ -341,8 +352,8 @@ fn account(
     let mut m = Map::new();
     m.insert("name".into(), server.account_tag(&a.name).into());
     m.insert("id".into(), a.name.as_str().into());
-    m.insert("memory".into(), a.jetstream.memory.load(Relaxed).max(0).into());
-    m.insert("storage".into(), a.jetstream.storage.load(Relaxed).max(0).into());
+    m.insert("memory".into(), a.jetstream.used.total(true).into());
+    m.insert("storage".into(), a.jetstream.used.total(false).into());
     m.insert("reserved_memory".into(), limit(limits.as_ref().map(|l| l.max_memory)).into());
     m.insert("reserved_storage".into(), limit(limits.as_ref().map(|l| l.max_store)).into());
     m.insert("accounts".into(), 0.into());

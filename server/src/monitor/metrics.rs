@@ -30,6 +30,7 @@ pub async fn metrics(server: &Arc<Server>) -> Reply {
     process(server, &mut e);
     varz(server, &mut e).await;
     connections(server, &mut e);
+    super::doctorz::metrics(server, &mut e);
     jetstream(server, &mut e).await;
     let mut reply = Reply::text(200, e.finish());
     reply.content_type = CONTENT_TYPE;

@@ -1,5 +1,6 @@
 //! The monitoring endpoints on `-m` (contract/monitoring.md §1).
 
+use crate::jetstream::watch;
 use crate::server::Server;
 use crate::system::process;
 use gust_admin::http::{Answer, TlsSource};
@@ -11,10 +12,12 @@ use std::sync::Arc;
 pub mod account_detail;
 pub mod accountz;
 pub mod connz;
+pub mod doctorz;
 pub mod exchange;
 pub mod healthz;
 pub mod jsz;
 pub mod metrics;
+pub mod raftz;
 mod root;
 mod shared;
 pub mod subsz;
@@ -55,7 +58,7 @@ impl Monitor {
             (p, _) => p,
         };
         // A probe must not wait for the documents of others.
-        if matches!(path, "/" | "/healthz" | "/varz") {
+        if matches!(path, "/" | "/healthz" | "/varz" | "/doctorz") {
             return self.document(path, &request.query).await;
         }
         let key = format!("{path}?{}", request.query);
@@ -118,7 +121,10 @@ impl Monitor {
             "/ipqueuesz" => {
                 query.bool("all").map(|all| process::queues(&self.server, all, query.get("queues")))
             }
-            "/raftz" => return Reply::text(404, "No Raft nodes registered".to_owned()),
+            "/raftz" => {
+                return raftz::page(&self.server, query.get("acc"), query.get("group")).await;
+            }
+            "/doctorz" => Ok(doctorz::doctorz(&watch::report(&self.server))),
             "/debug/vars" => Ok(process::expvarz()),
             "/metrics" => return metrics::metrics(&self.server).await,
             _ => return Reply::not_found(),

@@ -282,6 +282,7 @@ impl Prepared {
         }
         if let Some(opened) = jetstream {
             jetstream::switch::on(server, opened, &rules);
+            jetstream::watch::start(server);
         } else if !options.jetstream.enabled {
             jetstream::switch::off(server);
         } else if let Some(js) = server.jetstream.get() {

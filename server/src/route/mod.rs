@@ -30,7 +30,9 @@ use link::PROBE;
 use parking_lot::{Mutex, MutexGuard};
 use peer::Peer;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::thread::Thread;
+use std::time::Instant;
 use tokio::sync::Notify;
 
 /// The other servers, as this one sees them.
@@ -52,6 +54,10 @@ pub struct Routes {
     pub to_dial: Notify,
     /// Servers came or went, or this one changed: the others are to be told.
     pub changed: Notify,
+    /// The thread that looks at the cluster once a second, and sooner when [stirred](Self::stir).
+    pub watcher: OnceLock<Thread>,
+    /// Two servers that came with the same store, the one that was refused last, and when.
+    pub twins: Mutex<Option<(String, String, Instant)>>,
 }
 
 #[derive(Debug)]
@@ -81,6 +87,8 @@ impl Routes {
             refused: Mutex::default(),
             to_dial: Notify::new(),
             changed: Notify::new(),
+            watcher: OnceLock::new(),
+            twins: Mutex::default(),
         };
         routes.configure(cluster, 0);
         routes
@@ -150,7 +158,18 @@ impl Routes {
         about: &About,
         dialed: bool,
     ) -> Result<ClusterName, Refusal> {
-        self.state.lock().examine(ours, about, dialed)
+        let verdict = self.state.lock().examine(ours, about, dialed);
+        if let Err(Refusal::Store { first, second }) = &verdict {
+            *self.twins.lock() = Some((first.clone(), second.clone(), Instant::now()));
+        }
+        verdict
+    }
+
+    /// Something happened that the watcher should see at once.
+    pub fn stir(&self) {
+        if let Some(watcher) = self.watcher.get() {
+            watcher.unpark();
+        }
     }
 
     /// Lets a server in, in the place of an older connection to it if there is one.

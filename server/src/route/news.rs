@@ -2,7 +2,7 @@
 //! to go elsewhere (contract/cluster.md §1.3).
 
 use crate::client::signal;
-use crate::jetstream::cluster;
+use crate::jetstream::{admission, cluster};
 use crate::reachable::address;
 use crate::server::Server;
 use gust_cluster::frame::{self, Kind};
@@ -27,6 +27,7 @@ pub async fn run(server: Arc<Server>) {
         for peer in routes.peers() {
             peer.control.say(|out| out.extend_from_slice(&news));
         }
+        routes.stir();
         let moved = routes.refresh_client_urls();
         let name = routes.cluster().name.clone();
         if moved || name != known {
@@ -68,6 +69,13 @@ pub fn about(server: &Server) -> About {
             compression: cluster.compression.mode.clone(),
             max_payload: options.limits.max_payload,
             node: js.as_ref().map_or(String::new(), |js| cluster::name_of(js.identity.lock().node)),
+            level: admission::level(),
+            history: js
+                .iter()
+                .flat_map(|js| &js.cluster)
+                .map(|c| c.admission.history())
+                .next()
+                .unwrap_or_default(),
             tags: options.server_tags.clone(),
             unable: js.and_then(|js| js.unable()).unwrap_or_default().to_owned(),
         }),

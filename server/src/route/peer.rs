@@ -1,9 +1,10 @@
 //! A server of the cluster: the connections to it, which live and die together.
 
 use super::link::{Link, UP, Way};
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use gust_account::Permissions;
 use gust_cluster::hello::{About, Channel, channels};
+use gust_cluster::status::Status;
 use gust_edge::reason::CloseReason;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -27,11 +28,23 @@ pub struct Peer {
     /// Round trip, ns; 0: not measured.
     pub rtt: AtomicI64,
     about: ArcSwap<About>,
+    status: ArcSwapOption<Heard>,
     /// Connections for traffic that there have to be, and those that are there.
     places: Mutex<Vec<(Channel, Option<Arc<Link>>)>>,
     traffic: OnceLock<Vec<Arc<Link>>>,
     ways: Mutex<HashMap<String, Arc<Way>>>,
     closed: AtomicBool,
+}
+
+/// The last status of a peer.
+#[derive(Debug)]
+pub struct Heard {
+    /// What it said.
+    pub status: Status,
+    /// Its clock is ahead of this machine's by at least so much, ns.
+    pub ahead: i64,
+    /// When it came, by that of this machine.
+    pub at: i64,
 }
 
 impl Peer {
@@ -52,6 +65,7 @@ impl Peer {
             control,
             rtt: AtomicI64::new(0),
             about: ArcSwap::from_pointee(about),
+            status: ArcSwapOption::empty(),
             places: Mutex::new(places),
             traffic: OnceLock::new(),
             ways: Mutex::default(),
@@ -77,6 +91,23 @@ impl Peer {
             .filter(|(_, link)| link.is_none())
             .map(|(channel, _)| channel.clone())
             .collect()
+    }
+
+    /// How it was when it last said so.
+    pub fn status(&self) -> Option<Arc<Heard>> {
+        self.status.load_full()
+    }
+
+    /// It says how it is, and the clock of this machine says `wall`.
+    pub fn set_status(&self, status: Status, wall: i64) {
+        let ahead = status.clock.saturating_sub(wall);
+        self.status.store(Some(Arc::new(Heard { status, ahead, at: wall })));
+    }
+
+    /// Whether it has stopped sending its status although its connections are open.
+    pub fn is_silent(&self) -> bool {
+        self.status().is_some()
+            && crate::clock::now() - self.control.last_activity.load(Acquire) > 4_000_000_000
     }
 
     /// Takes a connection for traffic. False: there is no place for it. With the last one

@@ -314,6 +314,7 @@ impl Session {
                     self.shard.server.routes.heard(&self.peer, news, clock::now());
                 }
             }),
+            Kind::Status => frame::read_json(body).map(|s| self.peer.set_status(s, clock::wall())),
             Kind::Account => self.traffic.account(&self.shard, body),
             Kind::Interest => self.traffic.interest(&self.shard, body),
             Kind::Msg => self.traffic.message(&self.shard, body, owner, more),

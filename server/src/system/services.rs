@@ -9,7 +9,7 @@ use crate::account::AccountState;
 use crate::client::Client;
 use crate::deliver::{Delivered, Message, Origin, OwnedMessage, Receiver, is_request};
 use crate::exchange::crossing;
-use crate::monitor::{accountz, connz, healthz, jsz, subsz, topology, varz};
+use crate::monitor::{accountz, connz, healthz, jsz, raftz, subsz, topology, varz};
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
@@ -136,7 +136,7 @@ fn changing(server: &Server, account: &AccountState) -> Vec<(Service, &'static s
     let resolver = server.resolver.get().filter(|_| server.is_system(account));
     let claims = resolver.map_or(&[][..], |r| claims::subjects(r));
     let mut all: Vec<_> = claims.iter().map(|(s, q)| (Service::Claims, *s, *q)).collect();
-    if server.jetstream.get().is_some() {
+    if crate::jetstream::api::relay::has_api(server) {
         all.push((Service::JetStreamApi, "$JS.API.>", ""));
     }
     all
@@ -331,7 +331,7 @@ async fn of_server(server: &Arc<Server>, name: &str, o: &Value) -> Option<Answer
         "GATEWAYZ" => Answer::Data(topology::gatewayz(server)),
         "LEAFZ" => Answer::Data(topology::leafz(server)),
         // Tools look for the leader of a cluster's streams by this.
-        "JSZ" if request::flag(o, "leader_only") && !leads(server) => {
+        "JSZ" if request::flag(o, "leader_only") && !jsz::leads(server) => {
             return None;
         }
         "JSZ" => jsz::jsz(server, &jsz::Options::from_json(o)).await.into(),
@@ -346,15 +346,7 @@ async fn of_server(server: &Arc<Server>, name: &str, o: &Value) -> Option<Answer
         "IPQUEUESZ" => {
             Answer::Data(process::queues(server, request::flag(o, "all"), text(o, "filter")))
         }
-        // No group replicates to other servers yet.
-        "RAFTZ" => Answer::Data(json!({})),
+        "RAFTZ" => Answer::Data(raftz::raftz(server, text(o, "account"), text(o, "group")).await),
         _ => return None,
     })
-}
-
-/// Whether this server decides on streams, for itself or for its cluster.
-fn leads(server: &Server) -> bool {
-    let Some(js) = server.jetstream.get() else { return false };
-    let leader = js.assets.leader();
-    js.cluster.is_none() || (leader > 0 && leader == js.assets.replica())
 }

@@ -3,11 +3,12 @@
 use gust_cluster::forward::{Answer, Forward};
 use gust_cluster::found::{Found, Join};
 use gust_cluster::frame::{self, Beat, Interest, Kind, Next, Phase};
-use gust_cluster::group::{Messages, Seats, Status};
+use gust_cluster::group::{Messages, Seats};
 use gust_cluster::hello::{About, Connect, Info};
 use gust_cluster::mesh::{Mesh, Peers, Rules};
 use gust_cluster::msg::Msg;
 use gust_cluster::told::Heard;
+use gust_cluster::status::Status;
 use gust_cluster::view::{MOST_PAGES, Piece, View, ViewEnd, ViewId};
 use gust_interest::{Announced, Sublist};
 use std::collections::BTreeSet;

@@ -204,6 +204,8 @@ async fn kills_under_load_lose_no_interest_and_repeat_nothing() {
 fn a_server_that_waits_for_the_others_is_well() {
     let ports = free_ports(2);
     let server = server(&flags(&ports, 0), "jetstream {}");
+    // For a moment it expects the others: who waits for health can then make streams.
+    crate::streams::wait_for_leader(&server);
     for probe in ["", "?js-server-only=true", "?js-enabled-only=true"] {
         assert_eq!(server.get(&format!("/healthz{probe}")).unwrap().0, 200, "{probe}");
     }

@@ -9,7 +9,7 @@ use std::fs;
 use std::time::Instant;
 
 /// The servers of a stream, in the order of their names.
-async fn servers(c: &async_nats::Client, name: &str) -> Vec<String> {
+pub async fn servers(c: &async_nats::Client, name: &str) -> Vec<String> {
     let cluster = info(c, name).await["cluster"].clone();
     let others = cluster["replicas"].as_array().cloned().unwrap_or_default();
     let name = |v: &Value| v.as_str().unwrap_or_default().to_owned();
@@ -83,5 +83,9 @@ async fn who_can_store_nothing_gets_no_new_streams() {
         let is_lost = !is_there || servers(&c, &name).await == [format!("n{}", lost + 1)];
         in_a_row = if is_lost { 0 } else { in_a_row + 1 };
         assert!(Instant::now() < end, "{name} is made where nothing can be stored");
+    }
+    // What was placed there before anybody knew does not stay.
+    while !api(&c, "STREAM.LIST", json!({})).await["missing"].is_null() {
+        assert!(Instant::now() < end + DEADLINE, "a stream stays where it never arrived");
     }
 }

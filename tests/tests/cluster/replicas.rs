@@ -234,7 +234,9 @@ async fn a_stream_that_is_there_can_be_asked_for_while_a_server_is_away() {
     wait_for(&cluster.servers[0], 1);
     let again = create(&c, "S", config).await;
     assert_eq!(again["state"]["messages"], 1, "{again}");
-    let refused = json!({ "name": "T", "subjects": ["t"], "num_replicas": 3 });
-    let refused = api(&c, "STREAM.CREATE.T", refused).await;
-    assert_eq!(refused["error"]["err_code"], 10005, "{refused}");
+    // A majority is enough for a new one, and the third gets it when it returns.
+    create(&c, "T", json!({ "num_replicas": 3 })).await;
+    assert_eq!(store(&c, "T.x", "1").await, 1);
+    cluster.servers[2].launch().unwrap();
+    wait_until_equal(&c, "T", 3).await;
 }

@@ -15,7 +15,8 @@ pub async fn api(c: &Client, subject: &str, body: Value) -> Value {
         let asked = within(c.request(subject.clone(), body.to_string().into())).await;
         let answer: Value =
             asked.map_or(Value::Null, |m| serde_json::from_slice(&m.payload).unwrap());
-        if !answer.is_null() && answer["error"]["err_code"] != 10008 {
+        let is_away = matches!(answer["error"]["err_code"].as_u64(), Some(10008 | 10118 | 10119));
+        if !answer.is_null() && !is_away {
             return answer;
         }
         assert!(std::time::Instant::now() < end, "{subject}: {answer}");

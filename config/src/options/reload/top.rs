@@ -245,6 +245,8 @@ fn jetstream(diff: &mut Diff, (old, new): Pair<'_, JetStreamOptions>) {
             tpm,
             not_strict,
             unique_tag,
+            replace_after_ns,
+            balance_after_ns,
             extension_hint,
             max_outstanding_catchup,
             max_buffered_msgs,
@@ -278,6 +280,8 @@ fn jetstream(diff: &mut Diff, (old, new): Pair<'_, JetStreamOptions>) {
     diff.opaque(Fixed("JetStreamTpm"), "jetstream.tpm", tpm, Option::is_some);
     diff.value(Fixed("NoJetStreamStrict"), "jetstream.not_strict", not_strict);
     diff.value(Fixed("JetStreamUniqueTag"), "jetstream.unique_tag", unique_tag);
+    diff.value(Live, "jetstream.replace_after", replace_after_ns);
+    diff.value(Live, "jetstream.balance_after", balance_after_ns);
     diff.value(Fixed("JetStreamExtHint"), "jetstream.extension_hint", extension_hint);
     let fixed = |diff: &mut Diff, option, name, pair| diff.value(Fixed(option), name, pair);
     fixed(

@@ -472,6 +472,10 @@ pub enum Join {
     Refuse {
         /// The reason and the remedy.
         why: String,
+        /// The kind of reason.
+        kind: crate::doctor::Fault,
+        /// The store that is meant.
+        node: NodeId,
     },
 }
 

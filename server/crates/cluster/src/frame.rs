@@ -40,7 +40,7 @@ pub enum Kind {
     Raft = 5,
     /// Which groups the sender leads: [`crate::group::Seats`].
     Seats = 6,
-    /// How the sender is, as JSON: [`crate::group::Status`].
+    /// How the sender is, as JSON: [`crate::status::Status`].
     Status = 7,
     /// A number for an account, valid on this connection: `id u32 · name`.
     Account = 8,

@@ -3,8 +3,9 @@
 use super::*;
 use crate::forward::{Answer, Call, Forward};
 use crate::found::{Found, Join};
-use crate::group::{self, Messages, Seat, Seats, Status};
+use crate::group::{self, Messages, Seat, Seats};
 use crate::msg::Msg;
+use crate::status::Status;
 use crate::view::{self, File, FileKind, Piece, View, ViewEnd, ViewId};
 use proptest::prelude::*;
 

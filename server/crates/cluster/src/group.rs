@@ -7,8 +7,6 @@
 //! ```
 
 use crate::frame::{self, Kind, Reader};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// Body of [`Kind::Raft`]. What a message says is between the groups: here it is bytes.
 #[derive(Debug, Clone, Copy)]
@@ -112,32 +110,6 @@ impl<'a> Seats<'a> {
 
 fn seat(r: &mut Reader<'_>) -> Option<Seat> {
     Some(Seat { group: r.u64()?, term: r.u64()?, leads: r.bool()? })
-}
-
-/// Body of [`Kind::Status`], as JSON: how a server is, once a second.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Status {
-    /// It has applied the registry up to this index.
-    pub index: u64,
-    /// Bytes its disk has left for streams.
-    pub free: u64,
-    /// Bytes its streams take.
-    pub stored: u64,
-    /// What streams it leads take, by account.
-    pub used: BTreeMap<String, Used>,
-    /// Groups it leads.
-    pub leads: u64,
-}
-
-/// Bytes of an account's streams, each replica counted once.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Used {
-    /// In memory.
-    pub memory: u64,
-    /// In files.
-    pub file: u64,
 }
 
 #[cfg(test)]

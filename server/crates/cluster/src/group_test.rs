@@ -13,17 +13,6 @@ fn the_end_of_the_last_message_may_follow_the_frame() {
     assert_eq!(all.collect::<Vec<_>>(), [(7, &b"vote"[..]), (8, b"append")]);
 }
 
-#[test]
-fn a_status_with_more_in_it_is_read() {
-    let json = br#"{"index":7,"mood":"good","used":{"A":{"file":9,"tape":1}}}"#;
-    let status: Status = frame::read_json(json).unwrap();
-    let used = BTreeMap::from([("A".to_owned(), Used { memory: 0, file: 9 })]);
-    assert_eq!(status, Status { index: 7, used, ..Status::default() });
-    let mut out = Vec::new();
-    frame::put_json(&mut out, Kind::Status, &status);
-    assert_eq!(frame::read_json(body(&out, Kind::Status)), Some(status));
-}
-
 proptest! {
     #[test]
     fn messages_come_back(

@@ -85,6 +85,10 @@ pub struct Gust {
     /// Why it can store nothing more; empty: it can.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub unable: String,
+    /// The highest level of a cluster that it understands; 0: level 1, and it takes no status.
+    pub level: u32,
+    /// The latest runs of its store.
+    pub history: crate::history::History,
 }
 
 /// The document of INFO.

@@ -9,15 +9,18 @@
 //! - [`plan`]: who gets a message, here and elsewhere,
 //! - [`mesh`]: which servers there are, and whom to connect to next.
 
+pub mod doctor;
 pub mod forward;
 pub mod found;
 pub mod frame;
 pub mod group;
 pub mod hello;
+pub mod history;
 pub mod mesh;
 pub mod msg;
 pub mod plan;
 #[cfg(test)]
 mod sim_test;
+pub mod status;
 pub mod told;
 pub mod view;

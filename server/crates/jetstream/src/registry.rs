@@ -21,12 +21,17 @@ use std::sync::Arc;
 mod aside;
 mod members;
 mod record;
+mod revision;
+mod servers;
 
 use members::Members;
 pub use members::{is_on, is_shared, made_at, server_of};
 pub use record::{
     AssetChange, AssetRecord, Logged, Replica, Server, Snapshot, Unserved, config_text,
 };
+use revision::Revision;
+use servers::Standing;
+pub use servers::{ClusterChange, LEVEL};
 
 /// Deleted streams that are remembered.
 const GONE: usize = 100_000;
@@ -164,6 +169,8 @@ pub struct Registry {
     founding: BTreeSet<u64>,
     servers: BTreeMap<u64, Server>,
     gone: BTreeSet<u64>,
+    standing: Standing,
+    revisions: BTreeMap<u64, Revision>,
     next_count: u64,
     index: u64,
     term: u64,
@@ -183,6 +190,7 @@ impl Registry {
         r.founding.extend(snapshot.founding);
         r.servers.extend(snapshot.servers.into_iter().map(|s| (s.replica, s)));
         r.gone.extend(snapshot.gone);
+        (r.standing, r.revisions) = (snapshot.standing, snapshot.revisions);
         r
     }
 
@@ -199,6 +207,8 @@ impl Registry {
             founding: self.founding.iter().copied().collect(),
             servers: self.servers.values().cloned().collect(),
             gone: self.gone.iter().copied().collect(),
+            standing: self.standing.clone(),
+            revisions: self.revisions.clone(),
             replica: None,
         }
     }
@@ -233,13 +243,8 @@ impl Registry {
                 self.held.remove(&r.group);
                 Applied::Known
             }
-            AssetChange::Joined(server) => {
-                self.joined(server.clone());
-                match self.servers.get(&server.replica) == Some(&server) {
-                    true => Applied::Placed(self.succeed(index, &server)),
-                    false => Applied::Updated,
-                }
-            }
+            AssetChange::Joined(server) => self.joined(index, server),
+            AssetChange::Cluster(change) => self.change_cluster(change),
             AssetChange::Placed { group, servers, instead } => {
                 Applied::placed(self.place(index, group, &servers, &instead), group)
             }
@@ -267,40 +272,13 @@ impl Registry {
                 self.held.remove(&record.group);
                 Applied::Restored(record)
             }
-            AssetChange::Updated { group, config } => {
-                self.update(group, config);
-                self.held.remove(&group);
-                Applied::Updated
-            }
+            AssetChange::Updated { group, config, version } => self.revise(group, config, version),
             AssetChange::Founded { group } => {
                 self.founded(group);
                 Applied::Updated
             }
-            AssetChange::Deleted { group } => {
-                self.seen(group);
-                self.founding.remove(&group);
-                let unserved = self.unserved.remove(&group).map(|u| u.record);
-                let record = self.take(group).map(|a| a.record()).or(unserved);
-                if let Some(record) = &record {
-                    self.deleted.insert(group, record.clone());
-                    self.gone.insert(group);
-                    if self.gone.len() > GONE {
-                        // Numbers grow: it is the oldest.
-                        self.gone.pop_first();
-                    }
-                }
-                Applied::Deleted(record)
-            }
-        }
-    }
-
-    /// Two leaders may have given one replica to two servers: the first has it, the other one
-    /// asks again. A server has one replica, the one it said last.
-    fn joined(&mut self, server: Server) {
-        let holder = self.servers.get(&server.replica);
-        if holder.is_none_or(|holder| holder.node == server.node) {
-            self.servers.retain(|_, known| known.node != server.node);
-            self.servers.insert(server.replica, server);
+            AssetChange::Abandoned { group } if !self.is_founding(group) => Applied::Known,
+            AssetChange::Deleted { group } | AssetChange::Abandoned { group } => self.delete(group),
         }
     }
 
@@ -312,11 +290,6 @@ impl Registry {
     /// Whether the stream of this group is known to be deleted.
     pub fn is_gone(&self, group: u64) -> bool {
         self.gone.contains(&group)
-    }
-
-    /// The servers of the cluster.
-    pub fn servers(&self) -> impl Iterator<Item = &Server> {
-        self.servers.values()
     }
 
     /// Keeps the name, the subjects and the limits of a stream that will be made,
@@ -467,11 +440,11 @@ impl Registry {
         self.held.values()
     }
 
-    /// Bytes that file or memory streams have reserved by `max_bytes`, of those
-    /// that `counts` chooses; what a stream under way will reserve counts too.
-    pub fn reserved(&self, storage: StorageType, counts: impl Fn(&Asset) -> bool) -> i64 {
-        let bytes = |a: &Asset| match a.config.storage == storage && counts(a) {
-            true => a.config.max_bytes.max(0),
+    /// Bytes that file or memory streams have reserved by `max_bytes`, each as
+    /// often as `times` says; what a stream under way will reserve counts too.
+    pub fn reserved(&self, storage: StorageType, times: impl Fn(&Asset) -> i64) -> i64 {
+        let bytes = |a: &Asset| match a.config.storage == storage {
+            true => a.config.max_bytes.max(0).saturating_mul(times(a)),
             false => 0,
         };
         let groups: BTreeSet<u64> = self.bounded.iter().chain(self.held.keys()).copied().collect();
@@ -542,24 +515,21 @@ impl Registry {
         }
     }
 
-    fn update(&mut self, group: u64, config: String) {
-        if let Some(unserved) = self.unserved.get_mut(&group) {
-            unserved.record.config.clone_from(&config);
-        }
-        if let Some(asset) = self.streams.get_mut(&group) {
-            let record = AssetRecord { config, ..asset.record() };
-            match record.read_config() {
-                Ok(config) => {
-                    let asset = asset.clone();
-                    let config = self.shared(group, config);
-                    self.insert(Asset { config, ..asset });
-                }
-                Err(why) => {
-                    self.take(group);
-                    self.keep_unread(record, why);
-                }
+    fn delete(&mut self, group: u64) -> Applied {
+        self.revisions.remove(&group);
+        self.seen(group);
+        self.founding.remove(&group);
+        let unserved = self.unserved.remove(&group).map(|u| u.record);
+        let record = self.take(group).map(|a| a.record()).or(unserved);
+        if let Some(record) = &record {
+            self.deleted.insert(group, record.clone());
+            self.gone.insert(group);
+            if self.gone.len() > GONE {
+                // Numbers grow: it is the oldest.
+                self.gone.pop_first();
             }
         }
+        Applied::Deleted(record)
     }
 
     fn note_bound(&mut self, group: u64) {

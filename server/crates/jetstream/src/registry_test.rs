@@ -102,7 +102,7 @@ fn r_memory() -> Asset {
 fn what_is_held_takes_subjects_and_bytes_until_it_is_let_go() {
     let mut r = Registry::restore(Snapshot::default());
     let group = create(&mut r, 1, "A", "S");
-    let bytes = |r: &Registry| r.reserved(StorageType::File, |_| true);
+    let bytes = |r: &Registry| r.reserved(StorageType::File, |_| 1);
     assert_eq!(bytes(&r), 0);
     let larger =
         StreamConfig { max_bytes: 100, ..StreamConfig::clone(&config("S", StorageType::File)) };
@@ -137,7 +137,7 @@ fn what_others_serve_keeps_what_it_has() {
         (r, asset.group)
     };
     let has = |r: &Registry| {
-        let reserved = r.reserved(StorageType::File, |_| true);
+        let reserved = r.reserved(StorageType::File, |_| 1);
         (r.find("A", "S").is_some(), r.has_subject("A", "S.x"), r.count("A"), reserved)
     };
     let (r, _) = make(vec![2]);
@@ -146,7 +146,7 @@ fn what_others_serve_keeps_what_it_has() {
     assert_eq!((has(&r), r.lost().count()), ((true, true, 1, 7), 0));
     assert!(r.is_set_aside(group));
     let changed = config_text(&config("S", StorageType::File));
-    r.apply(2, AssetChange::Updated { group, config: changed.clone() });
+    r.apply(2, AssetChange::Updated { group, config: changed.clone(), version: None });
     assert_eq!((has(&r), r.unserved().count()), ((true, true, 1, 0), 1));
     let configs: Vec<_> = r.snapshot().streams.into_iter().map(|s| s.config).collect();
     assert_eq!(configs, [changed], "it is in a snapshot once");
@@ -194,7 +194,7 @@ proptest! {
                 }
                 (1, Some(group)) => {
                     let config = StreamConfig { max_msgs: i as i64, ..StreamConfig::clone(&config(&name, StorageType::File)) };
-                    AssetChange::Updated { group, config: config_text(&config) }
+                    AssetChange::Updated { group, config: config_text(&config), version: None }
                 }
                 (2, Some(group)) => AssetChange::Deleted { group },
                 (3, _) => { snapshots.push(r.snapshot()); continue }
@@ -329,4 +329,38 @@ fn a_member_that_may_have_forgotten_is_made_anew() {
     assert_eq!(servers(wanted), [1, 2, 3]);
     assert_ne!(wanted[1], member);
     assert_eq!(r.apply(3, renewed), Applied::Updated, "once");
+}
+
+#[test]
+fn an_update_that_is_sent_again_does_not_undo_a_later_one() {
+    let with = |max_msgs| StreamConfig {
+        name: "S".to_owned(),
+        storage: StorageType::File,
+        max_msgs,
+        ..<_>::default()
+    };
+    let mut r = Registry::default();
+    r.apply(1, AssetChange::Created(AssetRecord::new("A".to_owned(), 16, 0, &with(0))));
+    let updates = [((1, 7), 2), ((1, 8), 3), ((1, 7), 3), ((2, 1), 5), ((1, 9), 5)];
+    for ((version, in_force), n) in updates.into_iter().zip(2..) {
+        let (config, version) = (config_text(&with(n)), Some(version));
+        r.apply(n as u64, AssetChange::Updated { group: 16, config, version });
+        r = Registry::restore(
+            serde_json::from_slice(&serde_json::to_vec(&r.snapshot()).unwrap()).unwrap(),
+        );
+        assert_eq!(r.get(16).unwrap().config.max_msgs, in_force);
+    }
+}
+
+#[test]
+fn only_a_stream_without_files_is_abandoned() {
+    let mut r = Registry::default();
+    for group in [16, 17] {
+        let config = StreamConfig { name: format!("S{group}"), ..<_>::default() };
+        r.apply(group, AssetChange::Created(AssetRecord::new("A".to_owned(), group, 0, &config)));
+    }
+    r.apply(20, AssetChange::Founded { group: 17 });
+    r.apply(21, AssetChange::Abandoned { group: 16 });
+    r.apply(22, AssetChange::Abandoned { group: 17 });
+    assert!(r.is_gone(16) && r.knows(17));
 }

@@ -4,6 +4,7 @@
 //! snapshot, two generations kept, lets the log be recycled; the log reaches back
 //! to the older one, which must do when the newest turns out to be damaged.
 
+use crate::condition::Condition;
 use crate::io::Account;
 use crate::member::Member;
 use crate::store::Stores;
@@ -54,6 +55,8 @@ pub struct Assets {
     leaders: RwLock<HashMap<u64, u64>>,
     /// Registries that were taken over from leaders. Locked by who writes a snapshot.
     saving: Mutex<u64>,
+    /// How its replica was at the last tick.
+    condition: Mutex<Condition>,
 }
 
 impl Assets {
@@ -70,6 +73,11 @@ impl Assets {
     /// The replica whose server decides on changes; 0: nobody does just now.
     pub fn leader(&self) -> u64 {
         self.leader.load(Relaxed)
+    }
+
+    /// Whether that is this one.
+    pub fn leads(&self) -> bool {
+        self.leader() > 0 && self.leader() == self.replica()
     }
 
     /// Whether the registry here lacks changes, and gets them from who leads as soon as it can.
@@ -115,6 +123,25 @@ impl Assets {
     /// Runs `f` with the registry, which nobody else sees or changes meanwhile.
     pub fn decide<T>(&self, f: impl FnOnce(&mut Registry) -> T) -> T {
         f(&mut self.registry.write())
+    }
+
+    /// Runs `f` with the registry, which nobody changes meanwhile. It must not ask these assets.
+    pub fn read<T>(&self, f: impl FnOnce(&Registry) -> T) -> T {
+        f(&self.registry.read())
+    }
+
+    /// The level of the cluster: only records that it has may be written.
+    pub fn level(&self) -> u32 {
+        self.read(Registry::level)
+    }
+
+    /// How this server's replica of the registry was at most a tick ago.
+    pub fn condition(&self) -> Condition {
+        self.condition.lock().clone()
+    }
+
+    pub(crate) fn set_condition(&self, condition: Condition) {
+        *self.condition.lock() = condition;
     }
 
     /// The last change that is applied here.

@@ -152,6 +152,11 @@ impl<A: Account> Engine<A> {
         self.streams.get(&group)?.member()
     }
 
+    /// All streams that are not [`Unused`] by group, in no order; `None`: it is away.
+    pub fn members(&self) -> impl Iterator<Item = (u64, Option<&Member<A>>)> {
+        self.streams.iter().map(|(group, seat)| (*group, seat.member()))
+    }
+
     /// Whether the stream of this group is there and [`Unused`].
     pub fn is_unused(&self, group: u64) -> bool {
         self.unused.contains_key(&group)

@@ -10,7 +10,9 @@ use crate::meta::SnapshotJob;
 use crate::room::Room;
 use crate::subjects::Part;
 use bytes::Bytes;
+use gust_cluster::status::MOST_REPLICAS;
 use gust_jetstream::config::taker::Taker;
+use gust_jetstream::config::{StorageType, StreamConfig};
 use gust_jetstream::effect::{Effect, Interest, Nanos, Outgoing, Traced};
 use gust_jetstream::registry::Server;
 use gust_jetstream::stream::Facts;
@@ -36,6 +38,23 @@ pub trait Account: Interest + Send + Sync + 'static {
     fn name(&self) -> &str;
 }
 
+/// The streams of an account that count towards the same limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Tier {
+    /// They are configured to be in memory, wherever their replicas are kept.
+    pub memory: bool,
+    /// Their replicas beside the first; less than [`MOST_REPLICAS`].
+    pub others: usize,
+}
+
+impl Tier {
+    /// That of a stream.
+    pub fn of(config: &StreamConfig) -> Self {
+        let others = config.num_replicas.clamp(1, MOST_REPLICAS as i64) as usize - 1;
+        Self { memory: config.storage == StorageType::Memory, others }
+    }
+}
+
 /// What an engine may look at besides its streams.
 pub trait Around<A> {
     /// Now; never runs backwards.
@@ -46,6 +65,10 @@ pub trait Around<A> {
     fn account(&self, name: &str) -> Arc<A>;
     /// What a stream of `account` is told; `memory`: where it stores.
     fn facts(&self, account: &A, memory: bool) -> Facts;
+    /// The same, and whether the account has used up what it may in this tier.
+    fn facts_in(&self, account: &A, memory: bool, _tier: Tier) -> Facts {
+        self.facts(account, memory)
+    }
     /// See [`Interest::is_taken`].
     fn is_taken(&self, consumer: &[u8], taker: &Taker) -> bool;
     /// How much room the disk has.
@@ -159,6 +182,8 @@ pub enum Output<A> {
     Gone(u64),
     /// The account stores so many bytes more, or less.
     Stored {
+        /// The limits of the account that they count towards.
+        tier: Tier,
         /// Account.
         account: Arc<A>,
         /// In memory, not on disk.

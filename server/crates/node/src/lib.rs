@@ -10,7 +10,10 @@
 
 mod adopt;
 pub mod assets;
+pub mod balance;
 pub mod call;
+pub mod candidates;
+pub mod condition;
 pub mod copied;
 mod coverage;
 mod current;
@@ -25,6 +28,7 @@ mod kept;
 pub mod lane;
 #[cfg(test)]
 mod lane_test;
+pub mod ledger;
 pub mod loss;
 #[cfg(test)]
 mod loss_test;
@@ -37,6 +41,7 @@ mod reach;
 pub mod recovery;
 #[cfg(test)]
 mod recovery_test;
+pub mod rescue;
 pub mod room;
 pub mod seat;
 pub mod store;

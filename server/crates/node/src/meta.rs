@@ -10,6 +10,7 @@
 
 use crate::adopt;
 use crate::assets::{Applied, Asset, AssetChange, Assets, META_GROUP};
+use crate::condition::Condition;
 use crate::coverage::Coverage;
 use crate::engine::Input;
 use crate::io::{Account, Io, Job, JobDone, Output, Submission, Told};
@@ -19,14 +20,13 @@ use crate::placement::Placement;
 use crate::store::{self, Stores};
 use crate::unused::Unused;
 use bytes::Bytes;
-use gust_cluster::found::MOST_MEMBERS;
-use gust_jetstream::registry::{Logged, Registry, Server};
-use gust_raft::eraftpb::{ConfChangeType, Message, MessageType};
+use gust_jetstream::config::StorageType;
+use gust_jetstream::registry::{FOUNDER, Logged, Registry};
+use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{
     Committed, EntryKind, Group, Offer, ProposeError, RestoreError, Restored, Settings, Ticket,
 };
 use gust_storage::wal::{Lsn, WalRecord};
-use members::one;
 use reports::Reports;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -40,9 +40,6 @@ mod snapshot;
 pub use snapshot::SnapshotJob;
 pub(crate) use snapshot::replica_of;
 
-/// Why a stream is not served that was restored just when its server was stopped or cut off.
-const LEFT: &str = "it was restored when this server was stopped or cut off from the others; \
-                    restart the server, which serves it then";
 /// Why a stream is not served whose files were here before its record.
 const FOUND: &str = "its files were here before this server knew of it; restart the server, which \
                      then serves what is in them";
@@ -51,7 +48,7 @@ const FOUND: &str = "its files were here before this server knew of it; restart 
 const ELECTION: usize = 10;
 /// Ticks between heartbeats.
 const HEARTBEAT: usize = 3;
-/// Servers that vote, if there are so many.
+/// Servers that vote at least, if there are so many. Of five and more, five do.
 const VOTERS: usize = 3;
 /// Who lacks no more entries than this may vote.
 const NEAR: u64 = 64;
@@ -89,6 +86,8 @@ pub struct Meta {
     given: BTreeMap<String, u64>,
     /// Replicas that this one has let in: they have not voted yet.
     fresh: BTreeSet<u64>,
+    /// Voters that do not follow this leader, with the tick since which they have not.
+    absent: BTreeMap<u64, u32>,
     /// The log failed: nothing more is written.
     lost: bool,
 }
@@ -138,13 +137,14 @@ impl Meta {
             ticks: 0,
             given: BTreeMap::new(),
             fresh: BTreeSet::new(),
+            absent: BTreeMap::new(),
             lost: false,
         })
     }
 
     /// Has `change` logged. `told` is called when all of the node knows of it, and dropped
     /// if that will not be, or cannot be told.
-    pub(crate) fn change(&mut self, change: AssetChange, told: Told) {
+    pub(crate) fn change(&mut self, mut change: AssetChange, told: Told) {
         if self.lost {
             return;
         }
@@ -157,7 +157,16 @@ impl Meta {
         let Ok(older) = self.reports.note(&change, self.last + 1) else { return };
         older.map(|older| self.asked.remove(&older));
         self.last += 1;
-        let once = matches!(change, AssetChange::Created(_) | AssetChange::Restored(_));
+        if let AssetChange::Updated { version: Some((_, number)), .. } = &mut change {
+            *number = self.last;
+        }
+        let once = matches!(
+            change,
+            AssetChange::Created(_)
+                | AssetChange::Restored(_)
+                | AssetChange::Abandoned { .. }
+                | AssetChange::Cluster(_)
+        );
         // The next leader chooses a replica of its own for who joins.
         let once = once || matches!(change, AssetChange::Joined(_));
         let logged = Logged { change, by: (self.assets.replica(), self.last) };
@@ -192,55 +201,20 @@ impl Meta {
         self.assets.set_place(replica, 0);
     }
 
-    /// A server wants to be in the cluster. Who leads gives it a replica and has it recorded
-    /// under its name.
-    pub(crate) fn admit<A: Account>(&mut self, io: &mut Io<'_, A>, server: Server) {
-        let Some(group) = self.group.as_mut().filter(|g| g.may_lead()) else { return };
-        let known = self.assets.decide(|r| r.servers().find(|s| s.node == server.node).cloned());
-        let members = group.members();
-        let is_member = |id| members.voters.contains(&id) || members.learners.contains(&id);
-        let replica = match (server.replica, &known) {
-            (0, Some(known)) => known.replica,
-            (0, None) => {
-                // Two may come at once.
-                let all = members.voters.iter().chain(&members.learners).copied().max();
-                let recorded = self.assets.decide(|r| r.servers().map(|s| s.replica).max());
-                let last = all.max(recorded).max(self.given.values().copied().max());
-                *self.given.entry(server.node.clone()).or_insert(last.unwrap_or(0) + 1)
-            }
-            (replica, Some(known)) if known.replica == replica => replica,
-            // Founders have theirs from the start, also one that was away until now.
-            (replica, _) if is_member(replica) || replica <= MOST_MEMBERS as u64 => replica,
-            // Nobody gave it that one.
-            _ => return,
-        };
-        let has_forgotten = server.replica == 0 && !self.fresh.contains(&replica);
-        let server = Server { replica, ..server };
-        let is_member = is_member(replica);
-        if known.as_ref() != Some(&server) {
-            self.change(AssetChange::Joined(server), Box::new(|| {}));
-        } else if is_member && !has_forgotten {
-            io.out.push(Output::Welcome(server));
-        } else {
-            // What one had that has forgotten it does not count: it goes, and comes as a new one.
-            let kind = match is_member {
-                true => ConfChangeType::RemoveNode,
-                false => ConfChangeType::AddLearnerNode,
-            };
-            match group.propose_change(&one(kind, replica)) {
-                Ok(()) if !is_member => drop(self.fresh.insert(replica)),
-                Ok(()) => {}
-                // It asks again.
-                Err(e) => tracing::debug!("JetStream: the registry's replica {replica}: {e}"),
-            }
-        }
+    pub(crate) fn raft(&self) -> Option<&Group> {
+        self.group.as_ref()
     }
 
     /// A tenth of a second has passed.
     pub(crate) fn tick(&mut self) {
+        self.assets.set_condition(self.raft().map(Condition::of).unwrap_or_default());
         let Some(group) = &mut self.group else { return };
         group.spread_elections(ELECTION);
         group.tick();
+        if group.term() == 0 && group.node() == FOUNDER && self.ticks < AGAIN {
+            // Nobody has ever led a new cluster: there is nobody to wait for.
+            group.campaign();
+        }
         self.ticks += 1;
         // A change of members that is half done still needs those that are to go.
         let is_half_done = group.finish_change().is_some();
@@ -457,9 +431,9 @@ impl Meta {
             Applied::Deleted(Some(record)) => self.remove(io, record.group, told),
             Applied::Restored(record) if is_left => {
                 // Nobody knew whether it would be recorded, and who had restored it has gone.
-                let (account, name) = (&record.account, record.stream_name().unwrap_or_default());
-                tracing::error!("JetStream stream '{account} > {name}': {LEFT}");
-                self.assets.decide(|r| r.set_aside(record.group, LEFT.to_owned()));
+                if let Some(asset) = self.assets.get(record.group) {
+                    self.serve_restored(io, &asset);
+                }
             }
             Applied::Restored(_) | Applied::Updated | Applied::Deleted(None) | Applied::Known => {
                 io.out.push(Output::Tell(told));
@@ -472,7 +446,15 @@ impl Meta {
         // A server that dies while it makes them has not heard yet that the stream is recorded.
         let disk = &self.stores.disk;
         let is_left = || adopt::is_untouched(disk, &dir, &asset.account, asset.group);
-        if disk.list(&dir).is_ok() && !is_left() {
+        let has_files = disk.list(&dir).is_ok();
+        if has_files
+            && !asset.is_shared()
+            && store::unsettled(&**disk).iter().any(|r| r.group == asset.group)
+        {
+            self.serve_restored(io, asset);
+            return io.out.push(Output::Tell(told));
+        }
+        if has_files && !is_left() {
             // A new stream would begin by removing them.
             tracing::error!(
                 "JetStream stream '{} > {}': {FOUND}",
@@ -484,6 +466,38 @@ impl Meta {
         }
         let unused = self.as_unused(io, asset);
         io.out.push(Output::Give(asset.group, Input::Begin(unused, told)));
+    }
+
+    /// Serves a stream whose restore here turns out to be recorded. Waits for the disk.
+    fn serve_restored<A: Account>(&self, io: &mut Io<'_, A>, asset: &Asset) {
+        let (group, record, disk) = (asset.group, asset.record(), &*self.stores.disk);
+        if asset.config.storage == StorageType::Memory {
+            let empty = Input::Begin(self.as_unused(io, asset), Box::new(|| {}));
+            return io.out.push(Output::Give(group, empty));
+        }
+        let account = io.around.account(&asset.account);
+        let opened = match store::is_there(disk, &record, &asset.config) {
+            true => self.stores.open(&record, &asset.config),
+            false => Err("its files are missing; delete it and restore it again".to_owned()),
+        };
+        let member = opened.and_then(|opened| match opened.notes.into_iter().next() {
+            None => self.assets.found(asset.clone(), opened.stream, account),
+            Some(damage) => Err(damage),
+        });
+        match member {
+            Ok(member) => {
+                store::restored(disk, group);
+                io.out.push(Output::Give(group, Input::Add(Box::new(member))));
+            }
+            Err(why) => {
+                tracing::error!(
+                    "JetStream stream '{} > {}': {why}",
+                    asset.account,
+                    asset.config.name
+                );
+                self.assets.decide(|r| r.set_aside(group, why));
+            }
+        }
     }
 
     fn as_unused<A: Account>(&self, io: &Io<'_, A>, asset: &Asset) -> Unused<A> {

@@ -68,6 +68,11 @@ impl Place {
         if !clustered && (council.replica > FOUNDER || cluster.members != [me]) {
             return Err(OTHERS.to_owned());
         }
+        let is_last =
+            !registry.removed().is_empty() && registry.servers().all(|s| s.replica == FOUNDER);
+        if is_last && council.was_alone() {
+            return Ok(Place::Member { replica: FOUNDER, voters: vec![FOUNDER] });
+        }
         let has_own = council.replica > 0 || registry.index() > 0;
         if has_own && council.was_alone() && cluster.members != [me] {
             // What it did before it came to the cluster is void. It ended before that was logged.

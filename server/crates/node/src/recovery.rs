@@ -508,6 +508,8 @@ impl Recovering {
                 self.was_used(*group);
             }
             AssetChange::Joined(_)
+            | AssetChange::Cluster(_)
+            | AssetChange::Abandoned { .. }
             | AssetChange::Placed { .. }
             | AssetChange::Renewed { .. }
             | AssetChange::Settled { .. } => {}

@@ -3,42 +3,63 @@
 use super::surroundings::{limits, of_account, reserved, tier};
 use super::{Answer, Request};
 use crate::account::AccountState;
-use crate::jetstream::JetStream;
 use crate::jetstream::shell::Member;
 use crate::jetstream::visit::look;
-use crate::server::{API_LEVEL, Server};
+use crate::server::API_LEVEL;
 use gust_jetstream::api::info::ApiStats;
 use gust_jetstream::api::info::TierInfo;
 use gust_jetstream::api::response::AccountPurged;
 use gust_jetstream::api::{AccountInfo, Endpoint};
 use gust_jetstream::config::{AccountLimits, StorageType};
 use gust_jetstream::stream::is_public;
+use gust_node::assets::Asset;
+use serde_json::json;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+
+/// What is counted of streams: bytes of all their replicas, and consumers.
+const KEYS: [&str; 3] = ["storage", "memory", "consumers"];
+/// Streams that fit into one request to another server.
+const PART: usize = 4096;
+
+/// [`KEYS`] by tier.
+type Counts = BTreeMap<String, [u64; 3]>;
 
 impl Request {
     /// INFO.
     pub(super) async fn account_info(&self, e: &Endpoint<'_>) -> Answer {
-        let mut totals = totals(self.server(), &self.js, &self.account).await;
-        let (_, elsewhere) = self.split(&self.js.assets.of_account(&self.account.name));
-        if self.journey.part().is_none() && !elsewhere.is_empty() {
-            // Each counts all it has, whatever of that it is asked for.
-            let one = |(to, groups): (u64, Vec<u64>)| (to, groups.into_iter().take(1).collect());
-            for other in self.gather(elsewhere.into_iter().map(one).collect()).await {
-                let number = |key: &str| other[key].as_u64().unwrap_or(0);
-                totals.memory += number("memory");
-                totals.storage += number("storage");
-                totals.consumers += number("consumers") as i64;
+        if let Some(groups) = self.journey.part() {
+            let (all, mut answer) = (self.measure(&groups).await, json!({}));
+            // Servers of level 1 read these.
+            for (at, key) in KEYS.iter().enumerate() {
+                answer[key] = all.values().map(|counts| counts[at]).sum::<u64>().into();
             }
+            answer["counts"] = json!(all);
+            return Ok(answer.to_string().into());
         }
+        let streams = self.js.assets.of_account(&self.account.name);
+        let counts = self.measure_everywhere(&streams).await;
+        let sum = |only: Option<&String>, limits| {
+            let counted = counts.iter().filter(|(name, _)| only.is_none_or(|only| only == name));
+            let sum = |at: usize| counted.clone().map(|(_, c)| c[at]).fold(0, u64::saturating_add);
+            let is_in = |a: &&Asset| only.is_none_or(|only| *only == tier(a.config.num_replicas));
+            let streams: Vec<Asset> = streams.iter().filter(is_in).cloned().collect();
+            TierInfo {
+                storage: sum(0),
+                memory: sum(1),
+                consumers: sum(2) as i64,
+                reserved_memory: reserved(&streams, StorageType::Memory) as u64,
+                reserved_storage: reserved(&streams, StorageType::File) as u64,
+                streams: streams.len() as i64,
+                limits,
+            }
+        };
+        let mut totals = sum(None, limits(self.server(), &self.account).1);
         let tiers = self.account.jetstream.tiers();
-        let tiers = tiers.iter().map(|(name, limits)| {
-            // Without a cluster all there is counts towards one tier.
-            let used = if *name == tier(1) { totals.clone() } else { TierInfo::default() };
-            (name.clone(), TierInfo { limits: of_account(limits), ..used })
-        });
-        let tiers: BTreeMap<_, _> = tiers.collect();
+        let tiers: BTreeMap<_, _> = tiers
+            .iter()
+            .map(|(name, limits)| (name.clone(), sum(Some(name), of_account(limits))))
+            .collect();
         if !tiers.is_empty() {
             totals.limits = AccountLimits::default();
         }
@@ -48,6 +69,47 @@ impl Request {
             api: api_stats(&self.account),
             tiers,
         }))
+    }
+
+    /// Counts those of these streams that have a replica here.
+    async fn measure(&self, groups: &[u64]) -> Counts {
+        let one = |m: &Member| {
+            (
+                m.tier(),
+                m.stream.state().bytes,
+                m.stream.consumers().filter(|c| is_public(c)).count(),
+            )
+        };
+        let mut all = Counts::new();
+        for (of, bytes, consumers) in look(self.server(), groups, |_| 0, one).await {
+            let counts = all.entry(tier(of.others as i64 + 1)).or_default();
+            counts[usize::from(of.memory)] += bytes * (of.others as u64 + 1);
+            counts[2] += consumers as u64;
+        }
+        all
+    }
+
+    /// Has each stream counted by one server.
+    async fn measure_everywhere(&self, streams: &[Asset]) -> Vec<(String, [u64; 3])> {
+        let (here, elsewhere) = self.split(streams);
+        let (mut here, mut parts) = (Vec::from_iter(here.iter().map(|a| a.group)), Vec::new());
+        for (to, groups) in elsewhere {
+            match to {
+                0 => here.extend(groups),
+                _ => parts.extend(groups.chunks(PART).map(|part| (to, part.to_vec()))),
+            }
+        }
+        let mut all = Vec::from_iter(self.measure(&here).await);
+        if parts.is_empty() {
+            return all;
+        }
+        for other in self.gather(parts).await {
+            match serde_json::from_value::<Counts>(other["counts"].clone()) {
+                Ok(counts) => all.extend(counts),
+                Err(_) => all.push((tier(1), KEYS.map(|key| other[key].as_u64().unwrap_or(0)))),
+            }
+        }
+        all
     }
 
     /// ACCOUNT.PURGE: deletes every stream of an account, also those that cannot be served.
@@ -74,23 +136,5 @@ pub fn api_stats(account: &AccountState) -> ApiStats {
         total: account.jetstream.api_total.load(Relaxed),
         errors: account.jetstream.api_errors.load(Relaxed),
         inflight: 0,
-    }
-}
-
-/// What an account uses and may use.
-pub async fn totals(server: &Arc<Server>, js: &JetStream, account: &AccountState) -> TierInfo {
-    let streams = js.assets.of_account(&account.name);
-    let groups: Vec<u64> = streams.iter().map(|a| a.group).collect();
-    let public = |m: &Member| m.stream.consumers().filter(|c| is_public(c)).count() as i64;
-    let consumers = look(server, &groups, |_| 0, public).await.into_iter().sum();
-    let use_ = &account.jetstream;
-    TierInfo {
-        memory: use_.memory.load(Relaxed).max(0) as u64,
-        storage: use_.storage.load(Relaxed).max(0) as u64,
-        reserved_memory: reserved(&streams, StorageType::Memory) as u64,
-        reserved_storage: reserved(&streams, StorageType::File) as u64,
-        streams: streams.len() as i64,
-        consumers,
-        limits: limits(server, account).1,
     }
 }

@@ -4,20 +4,19 @@ use super::place::PATIENCE;
 use super::{Answer, Request};
 use crate::account::AccountState;
 use crate::jetstream::JetStream;
-use crate::jetstream::cluster::peer;
+use crate::jetstream::groups;
 use crate::jetstream::shell::{self, Member};
 use crate::server::Server;
-use gust_jetstream::api::info::{ClusterInfo, PeerInfo};
+use gust_jetstream::api::info::ClusterInfo;
 use gust_jetstream::api::request::StepDownRequest;
 use gust_jetstream::api::response::Success;
 use gust_jetstream::api::{ApiSubject, Endpoint};
-use gust_jetstream::config::ConsumerConfig;
+use gust_jetstream::config::{ConsumerConfig, Placement};
 use gust_jetstream::error::{self, ApiError};
-use gust_jetstream::registry::server_of;
-use gust_node::assets::{Asset, META_GROUP};
+use gust_node::assets::META_GROUP;
+use gust_node::candidates::Rule;
 use gust_node::engine::Input;
 use gust_node::member::Follower;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,18 +34,20 @@ pub fn has_listener(
     let is_led = js.cluster.is_none() || js.assets.leader() > 0;
     is_led
         || !server.is_system(account)
-        || !matches!(ApiSubject::parse(subject), Some(ApiSubject::Endpoint(e)) if e.system_only())
+        || !matches!(ApiSubject::parse(subject), Some(ApiSubject::Endpoint(e)) if e.system_only() && e != Endpoint::MetaRescue {})
 }
 
 /// Why the replicas of a consumer stay what they are.
-const CONSUMERS: &str = "a consumer is where its stream is: change the replicas of that";
+const CONSUMERS: &str =
+    "peer remap failed: a consumer is where its stream is: change the replicas of that";
 
 impl Request {
     /// META.LEADER.STEPDOWN, on the server that leads.
     pub(super) async fn step_down_registry(&self, e: &Endpoint<'_>) -> Answer {
         let request: StepDownRequest = self.body(e)?;
         let placement = request.placement.unwrap_or_default();
-        let to = self.successor(&placement.preferred)?;
+        let registry = self.js.assets.condition();
+        let to = self.successor(&placement, |s| registry.on(s).is_some_and(|o| o.votes))?;
         let assets = &self.js.assets;
         let hand_over = async || {
             let shard = shell::shard_of(self.server(), META_GROUP);
@@ -74,11 +75,23 @@ impl Request {
         Ok(e.answer(Success::YES))
     }
 
-    /// The replica of the registry that is to lead; 0: any other.
-    fn successor(&self, preferred: &str) -> Result<u64, ApiError> {
-        if preferred.is_empty() {
+    /// Which of the servers that `may` is to lead, by its replica of the registry; 0: any.
+    fn successor(&self, wish: &Placement, may: impl Fn(u64) -> bool) -> Result<u64, ApiError> {
+        let is_here = wish.cluster.is_empty() || wish.cluster == self.server().cluster_name();
+        if !wish.preferred.is_empty() {
+            return self.preferred(&wish.preferred);
+        }
+        if is_here && wish.tags.is_empty() {
             return Ok(0);
         }
+        let (rule, me) = (Rule { tags: &wish.tags, ..Rule::default() }, self.js.assets.replica());
+        let fit =
+            self.candidates().into_iter().filter(|c| c.why_not.is_none() && rule.allows(c).is_ok());
+        let found = fit.map(|c| c.replica).find(|other| is_here && *other != me && may(*other));
+        found.ok_or_else(|| error::cluster_no_peers("no replacement peer connected"))
+    }
+
+    fn preferred(&self, preferred: &str) -> Result<u64, ApiError> {
         if preferred == self.server().name {
             let why = format!("preferred server {preferred:?} is already leader");
             return Err(error::cluster_no_peers(why));
@@ -107,7 +120,8 @@ impl Request {
             Endpoint::StreamPeerRemove { .. } | Endpoint::StreamPeerEvacuate { .. } => {
                 self.remove_peer(e, group).await
             }
-            _ => Err(error::cluster_no_peers(CONSUMERS)),
+            Endpoint::StreamCancelMove { .. } => self.cancel_move(e).await,
+            _ => Err(ApiError { description: CONSUMERS.into(), ..error::peer_remap() }),
         }
     }
 
@@ -127,7 +141,9 @@ impl Request {
     /// STREAM.LEADER.STEPDOWN. Of one replica there is no other to lead.
     async fn step_down_stream(&self, e: &Endpoint<'_>, group: u64) -> Answer {
         let request: StepDownRequest = self.body(e)?;
-        let to = self.successor(&request.placement.unwrap_or_default().preferred)?;
+        let holders = self.js.assets.get(group).map_or(Vec::new(), |asset| asset.holders());
+        let to =
+            self.successor(&request.placement.unwrap_or_default(), |s| holders.contains(&s))?;
         let assets = &self.js.assets;
         let leads = || {
             let several = assets.get(group).filter(|a| a.members.len() > 1);
@@ -139,7 +155,7 @@ impl Request {
 
     /// The servers behind the stream of `group`, whose replica here knows these `followers`.
     pub(super) fn cluster_info(&self, group: u64, followers: &[Follower]) -> ClusterInfo {
-        cluster_info(self.server(), &self.js, group, followers)
+        groups::of_stream(self.server(), &self.js, group, followers)
     }
 
     /// Says which servers are behind a consumer, where that is; nothing without a cluster.
@@ -147,49 +163,6 @@ impl Request {
         &self,
     ) -> impl Fn(&Member, &ConsumerConfig) -> Option<ClusterInfo> + Send + use<> {
         let (server, js) = (self.server().clone(), self.js.clone());
-        move |member, config| {
-            js.cluster.as_ref()?;
-            if !member.replicates(config) {
-                return Some(alone(&server));
-            }
-            let info = cluster_info(&server, &js, member.group_id(), &member.followers());
-            Some(ClusterInfo { raft_group: info.raft_group.replacen('S', "C", 1), ..info })
-        }
+        move |member, config| groups::of_consumer(&server, &js, member, config)
     }
-}
-
-/// What only this server has.
-fn alone(server: &Server) -> ClusterInfo {
-    let (name, leader) = (server.cluster_name(), server.name.clone());
-    ClusterInfo { name, leader, ..ClusterInfo::default() }
-}
-
-fn cluster_info(
-    server: &Server,
-    js: &JetStream,
-    group: u64,
-    followers: &[Follower],
-) -> ClusterInfo {
-    let Some(asset) = js.assets.get(group).filter(Asset::is_shared) else { return alone(server) };
-    let leader = match followers {
-        [] => js.assets.home_of(group, &asset.members, &[]),
-        _ => js.assets.replica(),
-    };
-    // Who leads knows whom it speaks to, also while that changes.
-    let followers = match followers {
-        [] => asset.target().iter().map(|id| Follower { replica: *id, lag: 0 }).collect(),
-        _ => followers.to_vec(),
-    };
-    // While its replica is made anew a server has two: the newer one counts.
-    let mut others: Vec<&Follower> =
-        followers.iter().filter(|f| server_of(f.replica) != leader).collect();
-    others.sort_by_key(|f| f.replica);
-    let others: BTreeMap<u64, u64> =
-        others.into_iter().map(|f| (server_of(f.replica), f.lag)).collect();
-    let mut replicas: Vec<PeerInfo> =
-        others.into_iter().map(|(id, lag)| peer(server, js, id, lag)).collect();
-    replicas.sort_by(|a, b| a.name.cmp(&b.name));
-    let raft_group = format!("S-R{}F-{group:x}", asset.target().len());
-    let (name, leader) = (server.cluster_name(), peer(server, js, leader, 0).name);
-    ClusterInfo { name, leader, raft_group, replicas, ..ClusterInfo::default() }
 }

@@ -3,14 +3,14 @@
 
 use super::place::{ENCRYPTED, replicas};
 use super::{Answer, Request};
-use crate::jetstream::candidates::Rule;
+use crate::jetstream::fleet;
 use gust_jetstream::api::Endpoint;
 use gust_jetstream::api::request::PeerRequest;
 use gust_jetstream::api::response::Success;
 use gust_jetstream::config::{StorageType, StreamConfig};
 use gust_jetstream::error::{self, ApiError};
-use gust_jetstream::registry::server_of;
 use gust_node::assets::{Asset, AssetChange};
+use gust_node::candidates::Rule;
 
 /// Why a stream in memory stays on its server.
 pub(super) const IN_MEMORY: &str = "a stream in the memory of one server cannot get replicas: make one with \
@@ -24,18 +24,44 @@ pub(super) struct Plan {
     instead: Vec<u64>,
 }
 
+impl Plan {
+    /// These `servers` are to have the stream `asset`.
+    pub(super) fn new(asset: &Asset, servers: Vec<u64>) -> Self {
+        Self { group: asset.group, servers, instead: asset.target().to_vec() }
+    }
+}
+
+/// Whether a stream is on its way from some servers to others.
+pub(super) fn is_moving(asset: &Asset) -> bool {
+    let (from, to) = (asset.holders(), asset.servers());
+    from.len() == to.len() && to.iter().any(|server| !from.contains(server))
+}
+
 impl Request {
     /// The servers that a stream gets with this configuration, if others than now.
     pub(super) fn plan(&self, config: &StreamConfig) -> Result<Option<Plan>, ApiError> {
         let asset = self.js.assets.find(&self.account.name, &config.name);
         let Some(asset) = asset.filter(|_| self.js.cluster.is_some()) else { return Ok(None) };
-        let (now, wanted) = (self.servers(&asset), replicas(config));
+        let (now, wanted) = (asset.servers(), replicas(config));
         let (mut servers, gone) = match config.placement == asset.config.placement {
             true => (now, Vec::new()),
             false => self.who_may_stay(now, config),
         };
-        if gone.is_empty() && servers.len() == wanted {
+        if config.placement != asset.config.placement {
+            self.check_cluster(config)?;
+        }
+        self.check_growth(&asset, config, &servers)?;
+        if !gone.is_empty() && wanted != replicas(&asset.config) {
+            return Err(error::stream_move_and_scale());
+        }
+        // One that lacks a replica for want of servers can be changed in other ways.
+        let is_same =
+            wanted == replicas(&asset.config) && asset.is_shared() && servers.len() < wanted;
+        if gone.is_empty() && (is_same || servers.len() == wanted) {
             return Ok(None);
+        }
+        if is_moving(&asset) {
+            return Err(error::stream_move_in_progress());
         }
         self.check_movable(&asset)?;
         let (group, instead) = (asset.group, asset.target().to_vec());
@@ -53,7 +79,11 @@ impl Request {
 
     /// Those of these servers that may keep a stream with this configuration, and the others. Of
     /// one that is not connected nobody knows.
-    fn who_may_stay(&self, servers: Vec<u64>, config: &StreamConfig) -> (Vec<u64>, Vec<u64>) {
+    pub(super) fn who_may_stay(
+        &self,
+        servers: Vec<u64>,
+        config: &StreamConfig,
+    ) -> (Vec<u64>, Vec<u64>) {
         let (all, rule) = (self.candidates(), Rule::of(config, ""));
         let known = |server: &u64| all.iter().find(|c| c.replica == *server);
         let stays = |server: &u64| known(server).is_none_or(|c| rule.allows(c).is_ok());
@@ -64,7 +94,7 @@ impl Request {
     pub(super) async fn carry_out(&self, plan: Option<Plan>) -> Result<(), ApiError> {
         let Some(Plan { group, servers, instead }) = plan else { return Ok(()) };
         self.log(AssetChange::Placed { group, servers: servers.clone(), instead }).await?;
-        let is_so = |asset: Asset| self.servers(&asset).iter().all(|s| servers.contains(s));
+        let is_so = |asset: Asset| asset.servers().iter().all(|s| servers.contains(s));
         match self.js.assets.get(group).is_none_or(is_so) {
             true => Ok(()),
             false => Err(error::cluster_no_peers(
@@ -79,15 +109,14 @@ impl Request {
     pub(super) async fn remove_peer(&self, e: &Endpoint<'_>, group: u64) -> Answer {
         let PeerRequest { peer } = self.body(e)?;
         let asset = self.js.assets.get(group).ok_or_else(error::stream_not_found)?;
-        let cluster = self.js.cluster.as_ref().ok_or_else(error::cluster_required)?;
-        let is_meant = |server: &u64| {
-            let known = cluster.server(self.server(), &self.js, *server);
-            known.is_some_and(|(name, node)| name == peer || node.get(..8) == Some(&*peer))
-        };
-        let mut servers = self.servers(&asset);
+        let is_meant = |server: &u64| self.is_called(*server, &peer);
+        let mut servers = asset.servers();
         let at = servers.iter().position(is_meant).ok_or_else(error::cluster_peer_not_member)?;
-        self.check_movable(&asset)?;
         let gone = servers.remove(at);
+        if asset.holders() == [gone] && !fleet::present(&self.js).contains(&gone) {
+            return self.give_up(e, &asset).await;
+        }
+        self.check_movable(&asset)?;
         let servers =
             self.fill(&asset.config, servers, &[gone]).map_err(|_| error::peer_remap())?;
         let instead = asset.target().to_vec();
@@ -95,14 +124,29 @@ impl Request {
         Ok(e.answer(Success::YES))
     }
 
-    fn servers(&self, asset: &Asset) -> Vec<u64> {
-        match asset.target() {
-            [] => vec![gust_jetstream::registry::FOUNDER],
-            members => members.iter().map(|m| server_of(*m)).collect(),
+    /// Whether a server has this name or peer id.
+    pub(super) fn is_called(&self, server: u64, name: &str) -> bool {
+        let known = crate::jetstream::cluster::peer(self.server(), &self.js, server, 0);
+        !name.is_empty() && (known.name == name || known.peer == name)
+    }
+
+    /// Whether the `servers` that keep a stream can reserve what `config` adds.
+    fn check_growth(
+        &self,
+        asset: &Asset,
+        config: &StreamConfig,
+        servers: &[u64],
+    ) -> Result<(), ApiError> {
+        let more = config.max_bytes.max(0) - asset.config.max_bytes.max(0);
+        let mut all = self.candidates().into_iter().filter(|c| servers.contains(&c.replica));
+        match asset.config.storage {
+            storage if more <= 0 || all.all(|c| c.has_room(storage, more)) => Ok(()),
+            StorageType::File => Err(error::storage_resources_exceeded()),
+            StorageType::Memory => Err(error::memory_resources_exceeded()),
         }
     }
 
-    fn check_movable(&self, asset: &Asset) -> Result<(), ApiError> {
+    pub(super) fn check_movable(&self, asset: &Asset) -> Result<(), ApiError> {
         if !asset.is_shared() && asset.config.storage == StorageType::Memory {
             return Err(error::cluster_no_peers(IN_MEMORY));
         }

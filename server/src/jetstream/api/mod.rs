@@ -35,11 +35,14 @@ mod advise;
 mod consumer;
 mod lead;
 mod members;
+mod moves;
 pub mod place;
 pub mod queue;
 pub mod rehearse;
+pub mod relay;
 mod restore;
 pub mod rights;
+mod servers;
 mod snapshot;
 mod stream;
 mod surroundings;
@@ -92,7 +95,9 @@ pub fn request(
         Some(ApiSubject::Silent) => return true,
         Some(ApiSubject::Endpoint(_)) => {}
     }
-    let Some(js) = shard.server.jetstream.get() else { return false };
+    let Some(js) = shard.server.jetstream.get() else {
+        return relay::pass_on(&shard.server, account, &message, client.as_deref());
+    };
     if !lead::has_listener(&shard.server, &js, account, &message.subject) {
         return false;
     }
@@ -191,17 +196,8 @@ impl Request {
 
     /// `None`: no answer at all.
     async fn dispatch(&self, e: &Endpoint<'_>) -> Option<Answer> {
-        let system = self.server().is_system(&self.account);
         if e.system_only() {
-            return match e {
-                _ if !system => None,
-                Endpoint::AccountPurge { account } => Some(self.purge_account(e, account).await),
-                Endpoint::MetaStepDown {} if self.js.cluster.is_some() => {
-                    Some(self.step_down_registry(e).await)
-                }
-                // Silent on a single server, and for user accounts.
-                _ => None,
-            };
+            return self.operate(e).await;
         }
         if self.account.jetstream.limits().is_none() {
             return Some(Err(error::not_enabled_for_account()));
@@ -342,18 +338,18 @@ impl Request {
         group: u64,
         f: impl FnOnce(&mut Stream, Token, &mut Cx<'_>) + Send + 'static,
     ) -> CallResult {
-        let answer = |done, to: oneshot::Sender<CallResult>| drop(to.send(done));
+        let answer = |done, _, to: oneshot::Sender<CallResult>| drop(to.send(done));
         self.change_and(group, f, answer).await
     }
 
     /// As [`Request::change`] for a change that others follow from: `then` does them, in the
     /// order in which changes were committed, whether somebody still waits or not, and gives
-    /// the answer.
+    /// the answer. It also gets the term of the change, 0 without replicas.
     pub async fn change_and(
         &self,
         group: u64,
         f: impl FnOnce(&mut Stream, Token, &mut Cx<'_>) + Send + 'static,
-        then: impl FnOnce(CallResult, oneshot::Sender<CallResult>) + Send + 'static,
+        then: impl FnOnce(CallResult, u64, oneshot::Sender<CallResult>) + Send + 'static,
     ) -> CallResult {
         if let Some(why) = self.js.refusal(group) {
             return Err(why);
@@ -361,7 +357,8 @@ impl Request {
         self.wait_for_room().await?;
         let (tx, rx) = oneshot::channel();
         self.on_stream(group, move |member, io| {
-            member.call(io, f, move |_, io, done| io.out.tell(move || then(done, tx)));
+            let term = if member.is_shared() { member.condition().term } else { 0 };
+            member.call(io, f, move |_, io, done| io.out.tell(move || then(done, term, tx)));
         })
         .await?;
         self.answer_of(group, rx).await.unwrap_or_else(|_| Err(error::cluster_not_avail()))

@@ -5,21 +5,22 @@
 //! serves it checks that and answers. It says how much of the registry its sender knows, and the
 //! receiver waits until it knows that too: who creates a stream finds it everywhere.
 
-use super::Request;
 use super::rights::Asker;
+use super::{Request, relay};
 use crate::account::AccountState;
 use crate::deliver::OwnedMessage;
 use crate::jetstream::JetStream;
-use crate::jetstream::candidates::{Candidate, Rule};
+use crate::jetstream::fleet;
 use crate::route::traffic;
 use crate::shard::Shard;
 use bytes::Bytes;
 use gust_account::Permissions;
-use gust_cluster::forward::{Call, Forward};
+use gust_cluster::forward::Forward;
 use gust_jetstream::api::Endpoint;
 use gust_jetstream::config::StreamConfig;
 use gust_jetstream::error::{self, ApiError};
-use gust_jetstream::registry::Asset;
+use gust_jetstream::registry::{Asset, Registry};
+use gust_node::candidates::{Candidate, Rule};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -88,7 +89,7 @@ pub fn received(
 impl Request {
     /// Whether the request is served here; otherwise it was sent on, or refused.
     pub(super) async fn is_served_here(&self, e: &Endpoint<'_>) -> Result<bool, ApiError> {
-        if self.js.cluster.is_none() {
+        if self.js.cluster.is_none() || matches!(e, Endpoint::MetaRescue {}) {
             return Ok(true);
         }
         let begun = Instant::now();
@@ -109,7 +110,7 @@ impl Request {
                 }
             }
             if begun.elapsed() >= PATIENCE {
-                return Err(error::cluster_not_avail());
+                return Err(self.unserved(e));
             }
             tokio::time::sleep(10 * LOOK).await;
         }
@@ -171,7 +172,11 @@ impl Request {
                 leader => leader,
             },
             _ if e.system_only() => assets.leader(),
-            Endpoint::StreamDelete { .. } | Endpoint::StreamRestore { .. } => assets.leader(),
+            Endpoint::StreamDelete { .. }
+            | Endpoint::StreamRestore { .. }
+            | Endpoint::StreamPeerRemove { .. }
+            | Endpoint::StreamPeerEvacuate { .. }
+            | Endpoint::StreamCancelMove { .. } => assets.leader(),
             // Without one who decides on streams a change would wait for him, however long.
             Endpoint::StreamUpdate { .. } if assets.leader() == 0 => 0,
             // One that is there is compared with what is asked for.
@@ -186,21 +191,9 @@ impl Request {
         let peer = self.js.cluster.as_ref().and_then(|cluster| cluster.peer(to));
         let way = peer.and_then(|peer| traffic::way(self.server(), &peer, &self.account));
         let (Some(way), Ok(client)) = (way, self.asker()) else { return false };
-        let m = &self.message;
-        let forward = Forward {
-            account: None,
-            group: 0,
-            term: self.js.assets.index(),
-            ticket: self.journey.hops.saturating_add(1),
-            call: Call::Api,
-            returned: false,
-            tag: part,
-            subject: &m.subject,
-            reply,
-            client: &client,
-            headers: &m.headers,
-            payload: &m.payload,
-        };
+        let (term, ticket) = (self.js.assets.index(), self.journey.hops.saturating_add(1));
+        let forward =
+            Forward { term, ticket, tag: part, reply, ..relay::forward(&self.message, &client) };
         forward.fits() && {
             way.forward(&forward);
             true
@@ -267,12 +260,29 @@ impl Request {
 
     /// The servers that get a new stream, by their replicas of the registry; nobody in
     /// particular on a server of its own. The first one is to lead.
-    pub(super) fn choose(&self, config: &StreamConfig) -> Result<Vec<u64>, ApiError> {
-        if self.js.cluster.is_none() {
-            return Ok(Vec::new());
+    pub(super) fn choose(
+        &self,
+        registry: &Registry,
+        config: &StreamConfig,
+    ) -> Result<Vec<u64>, ApiError> {
+        let Some(cluster) = &self.js.cluster else { return Ok(Vec::new()) };
+        let mut all = fleet::candidates(self.server(), &self.js, registry);
+        // Beside a majority that is there they get their replica when they return.
+        for replica in registry.active().map(|s| s.replica) {
+            if !all.iter().any(|c| c.replica == replica) {
+                let (tags, why_not) =
+                    (cluster.admission.tags_of(registry, replica), Some(fleet::OFFLINE.to_owned()));
+                all.push(Candidate { replica, tags, why_not, ..Candidate::default() });
+            }
         }
-        check_replicas(&self.js, config)?;
-        self.fill(config, Vec::new(), &[])
+        check_among(&self.js, config, all.len())?;
+        let chosen = self.pick(config, all, Vec::new())?;
+        let mut load = cluster.load.lock();
+        for server in &chosen {
+            let (all, shared) = load.entry(*server).or_default();
+            (*all, *shared) = (*all + 1, *shared + u64::from(chosen.len() > 1));
+        }
+        Ok(chosen)
     }
 
     /// As many servers as a stream with this configuration wants: those that `stay`, and others,
@@ -283,24 +293,50 @@ impl Request {
         stay: Vec<u64>,
         not: &[u64],
     ) -> Result<Vec<u64>, ApiError> {
-        let why =
-            |why: &str| error::cluster_no_peers(format!("no suitable peers for placement: {why}"));
-        let place = config.placement.as_ref();
-        if place.is_some_and(|p| !p.cluster.is_empty() && p.cluster != self.server().cluster_name())
-        {
-            return Err(why("other cluster"));
-        }
-        let options = self.server().options.load();
-        let rule = Rule::of(config, &options.jetstream.unique_tag);
         let mut all = self.candidates();
         all.retain(|server| !not.contains(&server.replica));
+        self.pick(config, all, stay)
+    }
+
+    fn pick(
+        &self,
+        config: &StreamConfig,
+        all: Vec<Candidate>,
+        stay: Vec<u64>,
+    ) -> Result<Vec<u64>, ApiError> {
+        self.check_cluster(config)?;
+        let options = self.server().options.load();
+        let rule = Rule::of(config, &options.jetstream.unique_tag);
         let draw = |left: usize| self.shard.rng.next() as usize % left;
-        rule.choose(all, stay, replicas(config), draw).map_err(|e| why(&e))
+        rule.choose(all, stay, replicas(config), draw).map_err(error::cluster_no_peers)
+    }
+
+    /// Whether a stream may be in this cluster.
+    pub(super) fn check_cluster(&self, config: &StreamConfig) -> Result<(), ApiError> {
+        let own = self.server().cluster_name();
+        if config.placement.as_ref().is_some_and(|p| !p.cluster.is_empty() && p.cluster != own) {
+            return Err(error::cluster_no_peers(format!(
+                "no suitable peers for placement (the only cluster is {own:?})"
+            )));
+        }
+        Ok(())
     }
 
     pub(super) fn candidates(&self) -> Vec<Candidate> {
-        let cluster = self.js.cluster.as_ref();
-        cluster.map_or(Vec::new(), |cluster| cluster.candidates(self.server(), &self.js))
+        self.js.assets.read(|registry| fleet::candidates(self.server(), &self.js, registry))
+    }
+
+    /// Why nobody serves a request.
+    fn unserved(&self, e: &Endpoint<'_>) -> ApiError {
+        let (assets, present) = (&self.js.assets, fleet::present(&self.js));
+        let is_offline = |a: Asset| !a.holders().iter().any(|server| present.contains(server));
+        let is_offline = assets.leader() > 0
+            && assets.find(&self.account.name, e.stream()).is_some_and(is_offline);
+        match e {
+            Endpoint::StreamInfo { .. } if is_offline => error::stream_offline(),
+            Endpoint::ConsumerInfo { .. } if is_offline => error::consumer_offline(),
+            _ => error::cluster_not_avail(),
+        }
     }
 }
 
@@ -312,8 +348,13 @@ pub(super) fn replicas(config: &StreamConfig) -> usize {
 /// Whether a cluster can give a new stream the replicas it wants.
 pub(super) fn check_replicas(js: &JetStream, config: &StreamConfig) -> Result<(), ApiError> {
     let Some(cluster) = &js.cluster else { return Ok(()) };
-    let (wanted, there) = (replicas(config), cluster.there().len() + 1);
-    if wanted > there {
+    check_among(js, config, cluster.there().len() + 1)
+}
+
+/// The same of a cluster with so many `servers`.
+fn check_among(js: &JetStream, config: &StreamConfig, servers: usize) -> Result<(), ApiError> {
+    let (wanted, there) = (replicas(config), js.there().len() + 1);
+    if wanted > servers {
         let why = format!(
             "no suitable peers for placement: {wanted} replicas need as many servers, {there} are \
              connected"

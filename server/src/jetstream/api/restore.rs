@@ -24,6 +24,7 @@ use gust_jetstream::snapshot::{CREATED_HEADER, RestoreLimits, RestoreReader, Sna
 use gust_jetstream::stream::{Restoring, Stream, headers};
 use gust_jetstream::time::Time;
 use gust_node::assets::{Asset, AssetChange};
+use gust_node::io::Tier;
 use gust_node::store;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -228,8 +229,7 @@ struct Work<'a> {
 impl Work<'_> {
     async fn run(&mut self, config: StreamConfig, id: &str) -> Result<u64, Failed> {
         let r = self.request;
-        let memory = config.storage == StorageType::Memory;
-        let booking = Booking::new(r.account.clone(), r.js.clone(), memory);
+        let booking = Booking::new(r.account.clone(), r.js.clone(), Tier::of(&config));
         let mut filling = Filling::begin(r, config, id, booking).await;
         loop {
             let Ok(Some(m)) = timeout(IDLE, self.rx.recv()).await else {
@@ -363,45 +363,34 @@ impl Filling {
 struct Booking {
     account: Arc<AccountState>,
     js: Arc<JetStream>,
-    memory: bool,
+    tier: Tier,
     bytes: i64,
 }
 
 impl Booking {
-    fn new(account: Arc<AccountState>, js: Arc<JetStream>, memory: bool) -> Booking {
-        Booking { account, js, memory, bytes: 0 }
+    fn new(account: Arc<AccountState>, js: Arc<JetStream>, tier: Tier) -> Booking {
+        Booking { account, js, tier, bytes: 0 }
     }
 
     fn book(&mut self, bytes: i64) {
         let change = bytes - std::mem::replace(&mut self.bytes, bytes);
-        let (account, server) = if self.memory {
-            (&self.account.jetstream.memory, &self.js.limits.memory)
-        } else {
-            (&self.account.jetstream.storage, &self.js.limits.storage)
-        };
-        account.fetch_add(change, Relaxed);
+        self.account.jetstream.used.book(self.tier, change);
+        let server =
+            if self.tier.memory { &self.js.limits.memory } else { &self.js.limits.storage };
         server.fetch_add(change, Relaxed);
     }
 
     /// Books `bytes` in all; an error if that is more than there is.
     fn set(&mut self, bytes: u64) -> Result<(), ApiError> {
         self.book(i64::try_from(bytes).unwrap_or(i64::MAX));
-        let limits = self.account.jetstream.limits();
-        let js = &self.js.limits;
-        let (max, used, all, total, error) = if self.memory {
-            let error: fn() -> ApiError = error::memory_resources_exceeded;
-            let max = limits.map_or(0, |l| l.max_memory);
-            (max, &self.account.jetstream.memory, js.max_memory(), &js.memory, error)
-        } else {
-            let error: fn() -> ApiError = error::storage_resources_exceeded;
-            let max = limits.map_or(0, |l| l.max_store);
-            (max, &self.account.jetstream.storage, js.max_storage(), &js.storage, error)
-        };
-        let over = |max: i64, used: i64| max >= 0 && used > max;
-        if over(max, used.load(Relaxed)) || over(all, total.load(Relaxed)) {
-            return Err(error());
+        let (account, js) = (&self.account.jetstream, &self.js.limits);
+        let is_over =
+            account.limits().is_none() || account.left(self.tier).is_some_and(|left| left < 0);
+        let over = |max: i64, used: i64| is_over || (max >= 0 && used > max);
+        if self.tier.memory && over(js.max_memory(), js.memory.load(Relaxed)) {
+            return Err(error::memory_resources_exceeded());
         }
-        if !self.memory && js.is_low() {
+        if !self.tier.memory && (js.is_low() || over(js.max_storage(), js.storage.load(Relaxed))) {
             return Err(error::storage_resources_exceeded());
         }
         Ok(())

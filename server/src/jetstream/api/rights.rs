@@ -64,17 +64,29 @@ impl Request {
 
     fn permissions(&self) -> Option<Arc<Permissions>> {
         let Some(client) = &self.client else { return self.journey.permissions.clone() };
-        let facts = client.facts.lock();
-        facts.permissions.clone().filter(|_| facts.account == self.account.name)
+        within(client, &self.account.name)
     }
 
     /// Who asks, for the server that gets the request next.
     pub(super) fn asker(&self) -> Result<Vec<u8>, ApiError> {
-        let permissions = self.permissions();
-        let source = permissions.as_ref().map(|p| p.source());
+        let id = self.client.as_ref().map_or(self.journey.from.1, |c| c.cid);
+        Asker::encode(id, self.permissions().as_deref())
+    }
+}
+
+/// What restricts a client in `account`, if that is its own.
+pub(super) fn within(client: &Client, account: &str) -> Option<Arc<Permissions>> {
+    let facts = client.facts.lock();
+    facts.permissions.clone().filter(|_| facts.account == account)
+}
+
+impl Asker {
+    /// The document for the connection `id`. An error: it is too long.
+    pub(super) fn encode(id: u64, permissions: Option<&Permissions>) -> Result<Vec<u8>, ApiError> {
+        let source = permissions.map(Permissions::source);
         let side = |s: &config::SubjectPermission| (s.allow.clone(), s.deny.clone());
         let asker = Asker {
-            id: self.client.as_ref().map_or(self.journey.from.1, |c| c.cid),
+            id,
             publish: source.and_then(|p| p.publish.as_ref()).map(side),
             subscribe: source.and_then(|p| p.subscribe.as_ref()).map(side),
         };

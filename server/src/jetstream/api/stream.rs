@@ -4,6 +4,7 @@ use super::members::Plan;
 use super::surroundings::View;
 use super::{Answer, Request, place, stamp};
 use crate::jetstream::claims::{self, Promised};
+use crate::jetstream::groups;
 use crate::jetstream::shell::{self, Io, Member};
 use bytes::Bytes;
 use gust_jetstream::api::Endpoint;
@@ -52,7 +53,7 @@ impl Request {
                 StreamCreate::New(config) => {
                     self.permit(|user| rights::stream(&config, None, user))?;
                     // One that is there has its servers, whoever is away now.
-                    let members = self.choose(&config)?;
+                    let members = self.choose(registry, &config)?;
                     let (account, config) = (&self.account.name, Arc::new(*config));
                     Ok::<_, ApiError>((registry.hold(account, now, config, members, random), true))
                 }
@@ -208,8 +209,8 @@ impl Request {
         let update = move |s: &mut Stream, token, cx: &mut Cx<'_>| {
             s.update_config(config, token, cx);
         };
-        let then = move |done: CallResult, to: oneshot::Sender<CallResult>| match done {
-            Ok(_) => promised.kept(move || drop(to.send(done))),
+        let then = move |done: CallResult, term, to: oneshot::Sender<CallResult>| match done {
+            Ok(_) => promised.kept(term, move || drop(to.send(done))),
             Err(_) => {
                 drop(promised);
                 let _ = to.send(done);
@@ -289,6 +290,7 @@ impl Request {
             }
         }
         info.cluster = Some(self.cluster_info(group, &followers));
+        info.alternates = groups::alternates(self.server(), &self.js, &self.account.name, name);
         stamp(&mut info.config.metadata);
         Ok(e.answer(StreamInfoBody { page, info: Some(info) }))
     }

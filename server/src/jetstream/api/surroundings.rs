@@ -107,12 +107,16 @@ impl Surroundings for View<'_> {
             StorageType::Memory => self.max_memory,
             StorageType::File => self.max_storage,
         };
-        let counts = |a: &Asset| self.in_tier(a, replicas) && a.config.name != except;
-        Reserved {
-            account: self.registry.reserved(storage, counts),
-            server: self.registry.reserved(storage, |_| true),
-            server_max: max,
+        let times = |a: &Asset| match self.in_tier(a, replicas) && a.config.name != except {
+            true if self.tiers.is_empty() => a.config.num_replicas.max(1),
+            counts => counts.into(),
+        };
+        let account = self.registry.reserved(storage, times);
+        if !self.server.standalone {
+            // Placement looks at the servers that get it.
+            return Reserved { account, server: 0, server_max: i64::MAX };
         }
+        Reserved { account, server: self.registry.reserved(storage, |_| 1), server_max: max }
     }
 
     fn streams(&self, replicas: i64, except: &str) -> i64 {

@@ -209,6 +209,14 @@ json_struct! {
 }
 
 json_struct! {
+    /// META.LEVEL.
+    pub struct LevelRequest("LevelRequest") {
+        /// Level to raise the cluster to; 0 only asks.
+        level: u32 = "level",
+    }
+}
+
+json_struct! {
     /// META.RESCUE.
     pub struct RescueRequest("JSApiMetaRescueRequest") {
         /// Quorum to lower to.

@@ -147,6 +147,8 @@ endpoints! {
     MetaStepDown {} => "meta_leader_stepdown_response", High;
     /// `META.RESCUE`, system account only.
     MetaRescue {} => "meta_rescue_response", High;
+    /// `META.LEVEL`, system account only. nats-server does not have it.
+    MetaLevel {} => "meta_level_response", High;
     /// `SERVER.REMOVE`, system account only.
     ServerRemove {} => "meta_server_remove_response", High;
     /// `SERVER.EVACUATE`, system account only.
@@ -161,7 +163,7 @@ endpoints! {
     /// `ACCOUNT.STREAM.CANCEL_MOVE.<account>.<stream>`, system account only.
     AccountStreamCancelMove { /// Account.
         account, /// Stream.
-        stream } => "stream_update_response", High;
+        stream } => "stream_cancel_move_response", High;
 }
 
 /// What to do with a message on a subject of the API.
@@ -231,6 +233,7 @@ impl<'a> Endpoint<'a> {
             self,
             E::MetaStepDown {}
                 | E::MetaRescue {}
+                | E::MetaLevel {}
                 | E::ServerRemove {}
                 | E::ServerEvacuate {}
                 | E::AccountPurge { .. }
@@ -273,6 +276,7 @@ impl<'a> Endpoint<'a> {
             | E::StreamList {}
             | E::MetaStepDown {}
             | E::MetaRescue {}
+            | E::MetaLevel {}
             | E::ServerRemove {}
             | E::ServerEvacuate {} => ["", ""],
             E::StreamCreate { stream }
@@ -400,6 +404,7 @@ fn system_endpoint(rest: &str) -> Option<Endpoint<'_>> {
     let found = match tokens[..] {
         ["META", "LEADER", "STEPDOWN"] => E::MetaStepDown {},
         ["META", "RESCUE"] => E::MetaRescue {},
+        ["META", "LEVEL"] => E::MetaLevel {},
         ["SERVER", "REMOVE"] => E::ServerRemove {},
         ["SERVER", "EVACUATE"] => E::ServerEvacuate {},
         ["ACCOUNT", "PURGE", account] => E::AccountPurge { account },

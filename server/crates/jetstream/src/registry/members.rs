@@ -98,6 +98,16 @@ impl Asset {
         member_on([&self.wanted, &self.members, &self.leaving], server)
     }
 
+    /// The servers that are to have it.
+    pub fn servers(&self) -> Vec<u64> {
+        servers_of(self.target())
+    }
+
+    /// The servers that have it, as far as that is settled.
+    pub fn holders(&self) -> Vec<u64> {
+        servers_of(&self.members)
+    }
+
     /// The members it is to have.
     pub fn target(&self) -> &[u64] {
         target(&self.members, &self.wanted)
@@ -201,6 +211,13 @@ impl Registry {
         }
         *wanted = new;
         true
+    }
+}
+
+fn servers_of(members: &[u64]) -> Vec<u64> {
+    match members {
+        [] => vec![FOUNDER],
+        _ => members.iter().map(|m| server_of(*m)).collect(),
     }
 }
 

@@ -1,9 +1,10 @@
 //! The registry's changes and snapshots as they are stored.
 
-use super::{FOUNDER, is_shared};
+use super::{ClusterChange, FOUNDER, Revision, Standing, is_shared};
 use crate::config::{StorageType, StreamConfig};
 use crate::json::{self, Strictness};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// A configuration as logged.
 pub fn config_text(config: &StreamConfig) -> String {
@@ -24,6 +25,10 @@ pub enum AssetChange {
         group: u64,
         /// New configuration, as JSON text.
         config: String,
+        /// Orders the changes of a stream in a cluster: the term of its leader, 0 without
+        /// replicas, and that server's number for the change.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        version: Option<(u64, u64)>,
     },
     /// A stream has files: where they are missing from now on, they were lost.
     Founded {
@@ -37,6 +42,14 @@ pub enum AssetChange {
     },
     /// A server came to the cluster, or is called something else now.
     Joined(Server),
+    /// A server goes, or the level rises.
+    Cluster(ClusterChange),
+    /// The only server of a new stream failed before it heard of it, so its creation was never
+    /// confirmed: it is deleted, unless it has files by now.
+    Abandoned {
+        /// Its group.
+        group: u64,
+    },
     /// These servers are to have a stream, each named by its replica of the registry.
     Placed {
         /// Its group.
@@ -188,6 +201,12 @@ pub struct Snapshot {
     /// Groups of streams that were deleted, the latest ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub gone: Vec<u64>,
+    /// The level, and servers that go or went.
+    #[serde(default)]
+    pub standing: Standing,
+    /// What is kept of changes of configurations, by group.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub revisions: BTreeMap<u64, Revision>,
     /// The replica that wrote it, if it has ever had others.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replica: Option<Replica>,

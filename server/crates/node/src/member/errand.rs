@@ -86,7 +86,7 @@ impl<A: Account> Member<A> {
         f: impl FnOnce(&mut Stream, &mut Cx<'_>) -> T + Send + 'static,
         then: impl FnOnce(&mut Member<A>, &mut Io<'_, A>, T) + Send + 'static,
     ) {
-        let facts = io.around.facts(&self.account, self.memory);
+        let facts = io.around.facts_in(&self.account, self.memory, self.tier());
         let random = io.around.random();
         self.leave_for(Box::new(move |member, now| {
             let mut fx = Vec::new();

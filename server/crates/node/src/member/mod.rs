@@ -3,7 +3,7 @@
 
 use crate::call::{StreamCall, StreamMail, Telling};
 use crate::coverage::Coverage;
-use crate::io::{Account, Around, Io, Output, Submission, Told};
+use crate::io::{Account, Around, Io, Output, Submission, Tier, Told};
 use crate::mistake::{Mistake, makes};
 use crate::placement::Placement;
 use crate::subjects;
@@ -22,6 +22,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
 mod callers;
+mod condition;
 mod copy;
 mod errand;
 mod held;
@@ -56,6 +57,8 @@ pub struct Member<A> {
     traced: HashMap<Token, Box<dyn Telling>>,
     timer: i64,
     booked: i64,
+    /// Under which limits that is booked.
+    booked_in: Tier,
     /// What it has in the backlog.
     waits: i64,
     /// Atomic batches it has open.
@@ -95,6 +98,7 @@ impl<A: Account> Member<A> {
             traced: HashMap::new(),
             timer: i64::MAX,
             booked: 0,
+            booked_in: Tier::default(),
             waits: 0,
             batches: 0,
             leading: false,
@@ -219,7 +223,7 @@ impl<A: Account> Member<A> {
         io: &mut Io<'_, A>,
         f: impl FnOnce(&mut Stream, &mut Cx<'_>) -> T,
     ) -> T {
-        let facts = io.around.facts(&self.account, self.memory);
+        let facts = io.around.facts_in(&self.account, self.memory, self.tier());
         let interest = Listeners { account: &*self.account, around: io.around };
         let mut cx = Cx {
             now: io.around.now(),
@@ -484,18 +488,22 @@ impl<A: Account> Member<A> {
         if let Some(tally) = self.stream.take_tally() {
             io.out.push(Output::Measured(tally));
         }
+        if self.booked_in != self.tier() {
+            self.unbooking().into_iter().for_each(|unbooking| io.out.push(unbooking));
+            (self.booked, self.booked_in) = (0, self.tier());
+        }
         let now = if gone { 0 } else { self.stream.state().bytes as i64 };
         let change = now - std::mem::replace(&mut self.booked, now);
         if change != 0 {
             let (account, memory) = (self.account.clone(), self.memory);
-            io.out.push(Output::Stored { account, memory, change });
+            io.out.push(Output::Stored { account, memory, tier: self.booked_in, change });
         }
     }
 
     /// What takes back the bytes that it has booked.
     pub(crate) fn unbooking(&self) -> Option<Output<A>> {
         let (account, memory, change) = (self.account.clone(), self.memory, -self.booked);
-        (change != 0).then_some(Output::Stored { account, memory, change })
+        (change != 0).then_some(Output::Stored { account, memory, tier: self.booked_in, change })
     }
 
     /// That was done.

@@ -1,37 +1,92 @@
 //! Which servers decide on streams.
 
 use super::{Meta, NEAR, VOTERS};
-use gust_jetstream::registry::Server;
-use gust_raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
+use crate::io::{Account, Io, Output};
+use gust_cluster::found::MOST_MEMBERS;
+use gust_jetstream::registry::{AssetChange, Registry, Server};
+use gust_raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use gust_raft::{Finish, Group};
 
+/// Ticks after which a voter that does not follow gives its vote to a server that has none.
+const GONE: u32 = 600;
+
 impl Meta {
+    /// A server wants to be in the cluster. Who leads gives it a replica and has it recorded
+    /// under its name.
+    pub(crate) fn admit<A: Account>(&mut self, io: &mut Io<'_, A>, server: Server) {
+        let Some(group) = self.group.as_mut().filter(|g| g.may_lead()) else { return };
+        if self.assets.read(|r| r.removed().iter().any(|s| s.node == server.node)) {
+            return;
+        }
+        let known = self.assets.decide(|r| r.servers().find(|s| s.node == server.node).cloned());
+        let members = group.members();
+        let is_member = |id| members.voters.contains(&id) || members.learners.contains(&id);
+        let replica = match (server.replica, &known) {
+            (0, Some(known)) => known.replica,
+            (0, None) => {
+                // Two may come at once.
+                let all = members.voters.iter().chain(&members.learners).copied().max();
+                let recorded =
+                    self.assets.decide(|r| r.servers().chain(r.removed()).map(|s| s.replica).max());
+                let last = all.max(recorded).max(self.given.values().copied().max());
+                *self.given.entry(server.node.clone()).or_insert(last.unwrap_or(0) + 1)
+            }
+            (replica, Some(known)) if known.replica == replica => replica,
+            // Founders have theirs from the start, also one that was away until now.
+            (replica, _) if is_member(replica) || replica <= MOST_MEMBERS as u64 => replica,
+            // Nobody gave it that one.
+            _ => return,
+        };
+        let has_forgotten = server.replica == 0 && !self.fresh.contains(&replica);
+        let server = Server { replica, ..server };
+        let is_member = is_member(replica);
+        if known.as_ref() != Some(&server) {
+            self.change(AssetChange::Joined(server), Box::new(|| {}));
+        } else if is_member && !has_forgotten {
+            io.out.push(Output::Welcome(server));
+        } else {
+            // What one had that has forgotten it does not count: it goes, and comes as a new one.
+            let kind = match is_member {
+                true => ConfChangeType::RemoveNode,
+                false => ConfChangeType::AddLearnerNode,
+            };
+            match group.propose_change(&one(kind, replica)) {
+                Ok(()) if !is_member => drop(self.fresh.insert(replica)),
+                Ok(()) => {}
+                // It asks again.
+                Err(e) => tracing::debug!("JetStream: the registry's replica {replica}: {e}"),
+            }
+        }
+    }
+
     /// Sees to it that as many servers vote as can.
     pub(super) fn grow(&mut self) {
-        let Some(group) = self.group.as_mut().filter(|g| g.may_lead()) else { return };
+        let Some(group) = self.group.as_mut().filter(|g| g.may_lead()) else {
+            return self.absent.clear();
+        };
         let change = match group.finish_change() {
             Some(Finish::Propose(change)) => change,
             Some(Finish::HandOver(to)) => {
                 group.transfer_leader(to);
                 return;
             }
+            None if !group.members().voters_outgoing.is_empty() => return,
             None if let Some(change) = replaced(group, &self.assets.servers()) => change,
             None if let Some(replica) = left_out(group, &self.assets.servers()) => {
                 self.fresh.insert(replica);
                 one(ConfChangeType::AddLearnerNode, replica)
             }
             None => {
-                let members = group.members();
                 // One that is gone would be missing for every decision, this one too.
-                let follows = |id: &&u64| group.follows(**id, NEAR);
-                let next: Vec<u64> = members.learners.iter().filter(follows).copied().collect();
-                let missing = VOTERS.saturating_sub(members.voters.len());
-                // An even number would stop as soon as the one below it.
-                if missing == 0 || next.len() < missing || !members.voters_outgoing.is_empty() {
+                let follows = |id: u64| id == group.node() || group.follows(id, NEAR);
+                let absent = group.members().voters.iter().filter(|id| !follows(**id));
+                let since = |id: &u64| (*id, self.absent.get(id).copied().unwrap_or(self.ticks));
+                self.absent = absent.map(since).collect();
+                let is_gone = |id| self.absent.get(&id).is_some_and(|at| self.ticks - at >= GONE);
+                let changes = self.assets.read(|r| next(group.members(), r, follows, is_gone));
+                if changes.is_empty() {
                     return;
                 }
-                let votes = |id| single(ConfChangeType::AddNode, id);
-                let changes = next.into_iter().take(missing).map(votes).collect();
                 ConfChangeV2 { changes, ..ConfChangeV2::default() }
             }
         };
@@ -39,6 +94,36 @@ impl Meta {
             tracing::debug!("JetStream: members of the registry's group: {e}");
         }
     }
+}
+
+/// The next change on the way to the members that the registry's servers should be; empty: none.
+fn next(
+    members: &ConfState,
+    registry: &Registry,
+    follows: impl Fn(u64) -> bool,
+    is_gone: impl Fn(u64) -> bool,
+) -> Vec<ConfChangeSingle> {
+    let (voters, learners) = (members.voters.iter().copied(), members.learners.iter().copied());
+    if let Some(old) = registry.removed().iter().find(|s| members.learners.contains(&s.replica)) {
+        return vec![single(ConfChangeType::RemoveNode, old.replica)];
+    }
+    let spare = learners.filter(|id| follows(*id) && !registry.is_out(*id));
+    let mut spare: Vec<_> = spare.map(|id| single(ConfChangeType::AddNode, id)).collect();
+    let substitutes = spare.len().min(1);
+    let goes = |old: &u64| {
+        let following = voters.clone().filter(|id| id != old && follows(*id)).count();
+        let has_quorum = 2 * (following + substitutes) > voters.len() - 1 + substitutes;
+        has_quorum && (registry.is_out(*old) || (substitutes > 0 && is_gone(*old)))
+    };
+    if let Some(old) = voters.clone().find(goes) {
+        spare.truncate(substitutes);
+        spare.push(single(ConfChangeType::AddLearnerNode, old));
+        return spare;
+    }
+    // An even number would stop as soon as the one below it.
+    let size = [MOST_MEMBERS, VOTERS].into_iter().find(|size| *size <= voters.len() + spare.len());
+    spare.truncate(size.unwrap_or(0).saturating_sub(voters.len()));
+    spare
 }
 
 /// A server that is recorded and no member: it had forgotten something and went, and who led did
@@ -70,10 +155,44 @@ fn replaced(group: &Group, servers: &[Server]) -> Option<ConfChangeV2> {
     Some(ConfChangeV2 { changes, ..ConfChangeV2::default() })
 }
 
-pub(super) fn one(kind: ConfChangeType, replica: u64) -> ConfChangeV2 {
+fn one(kind: ConfChangeType, replica: u64) -> ConfChangeV2 {
     ConfChangeV2 { changes: vec![single(kind, replica)], ..ConfChangeV2::default() }
 }
 
 fn single(kind: ConfChangeType, replica: u64) -> ConfChangeSingle {
     ConfChangeSingle { change_type: kind as i32, node_id: replica }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gust_jetstream::registry::ClusterChange;
+
+    /// Who gets a vote and who loses it. Servers that are `down` have been so for long.
+    fn votes(voters: u64, all: u64, leaving: u64, down: &[u64]) -> [Vec<u64>; 2] {
+        let mut registry = Registry::default();
+        for replica in 1..=all {
+            let (node, name) = (replica.to_string(), replica.to_string());
+            registry.apply(replica, AssetChange::Joined(Server { replica, node, name }));
+        }
+        registry.apply(99, AssetChange::Cluster(ClusterChange::Leaving(leaving)));
+        let members =
+            ConfState::from((Vec::from_iter(1..=voters), Vec::from_iter(voters + 1..=all)));
+        let all = next(&members, &registry, |id| !down.contains(&id), |id| down.contains(&id));
+        [ConfChangeType::AddNode, ConfChangeType::AddLearnerNode].map(|kind| {
+            all.iter().filter(|c| c.change_type == kind as i32).map(|c| c.node_id).collect()
+        })
+    }
+
+    #[test]
+    fn three_or_five_vote_and_no_change_costs_the_quorum() {
+        let none: [Vec<u64>; 2] = [vec![], vec![]];
+        assert_eq!(votes(3, 4, 0, &[]), none);
+        assert_eq!(votes(3, 6, 0, &[]), [vec![4, 5], vec![]]);
+        assert_eq!(votes(3, 5, 0, &[5]), none);
+        assert_eq!(votes(3, 3, 0, &[2]), none);
+        assert_eq!(votes(3, 4, 0, &[2]), [vec![4], vec![2]]);
+        assert_eq!(votes(3, 3, 2, &[]), [vec![], vec![2]]);
+        assert_eq!(votes(3, 3, 2, &[3]), none, "one of two is no quorum");
+    }
 }

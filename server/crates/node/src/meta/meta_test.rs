@@ -1,6 +1,7 @@
 //! One server's replica of the registry, and what the others say to it.
 
 use super::*;
+use crate::assets::Server;
 use crate::engine::Engine;
 use crate::identity::Identity;
 use crate::io::Outputs;
@@ -345,6 +346,19 @@ fn nobody_gets_a_replica_by_saying_so() {
     }
     let known = node.assets.servers();
     assert!(known.iter().all(|s| s.replica <= 2), "{known:?}");
+}
+
+#[test]
+fn a_restore_that_turns_out_to_be_recorded_is_served() {
+    let stores = fourth(&[]);
+    let mut node = Node::open(&stores, true).unwrap();
+    let dir = store::restore_dir("x");
+    let mut stream = stores.create_in(&record(), &config(), &dir).unwrap();
+    store::save(&mut stream).unwrap();
+    drop(stores.settle(&record(), &config(), stream, &dir).unwrap());
+    node.offer(&[AssetChange::Restored(record())]);
+    assert!(node.engine.get(GROUP).is_some_and(|member| member.stream.is_leader()));
+    assert!(store::unsettled(&*stores.disk).is_empty());
 }
 
 #[test]

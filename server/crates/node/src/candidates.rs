@@ -1,6 +1,7 @@
 //! Which servers get a stream (contract/cluster.md §4.3): those that can store something, have
 //! the tags it asks for, and differ in the tag that the configuration wants to be different.
 
+use gust_jetstream::config::StorageType;
 use gust_jetstream::config::StreamConfig;
 use std::collections::BTreeSet;
 
@@ -16,15 +17,34 @@ pub struct Candidate {
     pub tags: Vec<String>,
     /// Why it can store nothing more, if so.
     pub why_not: Option<String>,
+    /// Bytes in files and in memory that are neither used nor reserved; `None`: not known.
+    pub room: Option<[i64; 2]>,
+    /// Streams it has,
+    pub streams: u64,
+    /// and whether `max_ha_assets` allows it no more with replicas.
+    pub is_at_limit: bool,
+}
+
+impl Candidate {
+    /// Whether it can reserve so many `bytes` more.
+    pub fn has_room(&self, storage: StorageType, bytes: i64) -> bool {
+        let of =
+            |[file, memory]: [i64; 2]| if storage == StorageType::File { file } else { memory };
+        self.room.is_none_or(|room| bytes <= of(room))
+    }
 }
 
 /// What is asked of the servers of a stream.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub struct Rule<'a> {
     /// Tags each must have, or with `!` must not.
     pub tags: &'a [String],
     /// No two may have the same tag that begins like this; empty: they may.
     pub unique: &'a str,
+    /// Where the stream is stored,
+    pub storage: StorageType,
+    /// and the bytes it reserves there.
+    pub bytes: i64,
 }
 
 impl<'a> Rule<'a> {
@@ -33,7 +53,8 @@ impl<'a> Rule<'a> {
         let tags = config.placement.as_ref().map_or(&[][..], |p| &p.tags);
         // Who names such a tag wants all replicas there.
         let is_named = tags.iter().any(|t| starts_with(t, unique));
-        Self { tags, unique: if is_named { "" } else { unique } }
+        let unique = if is_named { "" } else { unique };
+        Self { tags, unique, storage: config.storage, bytes: config.max_bytes.max(0) }
     }
 
     /// Whether a server has the tags that the stream asks for.
@@ -58,8 +79,9 @@ impl<'a> Rule<'a> {
         own.map(|tag| tag.to_lowercase())
     }
 
-    /// Takes as many of `all` to those that `stay` as are `wanted`. `draw` gives a random number
-    /// below another one. An error names why there are too few.
+    /// Takes as many of `all` to those that `stay` as are `wanted`. Those with the fewest
+    /// streams come first; among equals `draw` decides, a random number below another one. An
+    /// error names why there are too few, beginning as nats-server's does.
     pub fn choose(
         &self,
         mut all: Vec<Candidate>,
@@ -79,12 +101,20 @@ impl<'a> Rule<'a> {
             }
             if all.is_empty() {
                 reasons.extend(unable.into_iter().filter_map(|c| c.why_not));
-                let (have, why) = (chosen.len(), Vec::from_iter(reasons).join(", "));
-                let why = if why.is_empty() { "no more are connected".to_owned() } else { why };
-                return Err(format!("{wanted} replicas need as many servers, {have} fit: {why}"));
+                let why: String = reasons.iter().flat_map(|why| [", ", why]).collect();
+                let have = chosen.len();
+                return Err(format!(
+                    "no suitable peers for placement{why} ({wanted} needed, {have} fit)"
+                ));
             }
-            let next = all.swap_remove(draw(all.len()));
+            all.sort_by_key(|c| c.streams);
+            let fewest = all.chunk_by(|a, b| a.streams == b.streams).next().map_or(1, <[_]>::len);
+            let next = all.swap_remove(draw(fewest));
             let fits = self.allows(&next).and_then(|()| match self.mark(&next) {
+                _ if !next.has_room(self.storage, self.bytes) => {
+                    Err("insufficient storage".to_owned())
+                }
+                _ if wanted > 1 && next.is_at_limit => Err("max_ha_assets reached".to_owned()),
                 _ if self.unique.is_empty() => Ok(()),
                 Some(mark) if marks.insert(mark.clone()) => Ok(()),
                 _ => Err("server tag not unique".to_owned()),
@@ -109,7 +139,9 @@ mod tests {
 
     fn servers(tags: &[&str]) -> Vec<Candidate> {
         let tags = tags.iter().map(|tags| tags.split(' ').map(str::to_owned).collect());
-        tags.zip(1..).map(|(tags, replica)| Candidate { replica, tags, why_not: None }).collect()
+        tags.zip(1..)
+            .map(|(tags, replica)| Candidate { replica, tags, ..Candidate::default() })
+            .collect()
     }
 
     fn choose(
@@ -120,7 +152,7 @@ mod tests {
     ) -> Result<Vec<u64>, String> {
         let all = servers(&["az:a GPU", "az:a", "az:b gpu", "az:c", "!jetstream", "old"]);
         let tags: Vec<String> = tags.iter().map(ToString::to_string).collect();
-        let rule = Rule { tags: &tags, unique };
+        let rule = Rule { tags: &tags, unique, ..Rule::default() };
         let mut chosen = rule.choose(all, stay.to_vec(), wanted, |_| 0)?;
         chosen.sort_unstable();
         Ok(chosen)
@@ -157,13 +189,24 @@ mod tests {
     }
 
     #[test]
+    fn the_emptiest_server_with_room_comes_first() {
+        let mut all = servers(&["", "", ""]);
+        (all[0].streams, all[1].streams, all[2].room) = (9, 3, Some([10, 10]));
+        let choose = |bytes, wanted| {
+            Rule { bytes, ..Rule::default() }.choose(all.clone(), Vec::new(), wanted, |_| 0)
+        };
+        assert_eq!((choose(10, 2), choose(11, 1)), (Ok(vec![3, 2]), Ok(vec![2])));
+        assert!(choose(11, 3).unwrap_err().contains("placement, insufficient storage"));
+    }
+
+    #[test]
     fn who_can_store_nothing_gets_nothing() {
         let mut all = servers(&["", ""]);
         all[0].why_not = Some("its disk is full".to_owned());
-        let rule = Rule { tags: &[], unique: "" };
+        let rule = Rule::default();
         assert_eq!(rule.choose(all.clone(), Vec::new(), 1, |_| 0), Ok(vec![2]));
         let why = rule.choose(all.clone(), Vec::new(), 2, |_| 0).unwrap_err();
-        assert!(why.ends_with("its disk is full"), "{why}");
+        assert!(why.contains("its disk is full"), "{why}");
         all.extend(servers(&["", "", ""]).into_iter().skip(2));
         let chosen = rule.choose(all, Vec::new(), 3, |_| 0).unwrap();
         assert_eq!(chosen.last(), Some(&1), "a majority is enough");

@@ -1,0 +1,103 @@
+//! The servers of the cluster, and the level that all of them understand.
+//!
+//! A server goes in two steps. While it is *leaving* it has no vote in the registry and gets no
+//! streams, but keeps serving those it has until they are elsewhere. Then it is *removed*, and its
+//! store is never let in again.
+
+use super::{Applied, Registry, Server};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The highest level that this version understands. A leader writes only records that the level of
+/// its cluster has. Level 2 brought [`ClusterChange`] and `Abandoned`.
+pub const LEVEL: u32 = 2;
+
+/// A change of the cluster itself. Servers are named by their replicas of the registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClusterChange {
+    /// A server is to go, unless it is the last one.
+    Leaving(u64),
+    /// It has gone.
+    Removed(u64),
+    /// The level rises to this.
+    Level(u32),
+}
+
+/// What such changes left.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Standing {
+    level: u32,
+    leaving: BTreeSet<u64>,
+    removed: Vec<Server>,
+}
+
+impl Registry {
+    /// The servers of the cluster, those that are leaving too.
+    pub fn servers(&self) -> impl Iterator<Item = &Server> {
+        self.servers.values()
+    }
+
+    /// Those that are neither leaving nor followed by a new store under their name.
+    pub fn active(&self) -> impl Iterator<Item = &Server> {
+        self.servers().filter(|s| !self.is_leaving(s.replica) && self.successor(s).is_none())
+    }
+
+    /// The newer store that came under the name of `server`.
+    pub fn successor(&self, server: &Server) -> Option<&Server> {
+        self.servers().filter(|s| s.name == server.name && s.replica > server.replica).last()
+    }
+
+    /// Whether a server is to go and has not yet.
+    pub fn is_leaving(&self, replica: u64) -> bool {
+        self.standing.leaving.contains(&replica)
+    }
+
+    /// Servers that were removed.
+    pub fn removed(&self) -> &[Server] {
+        &self.standing.removed
+    }
+
+    /// Whether a server is leaving or was removed.
+    pub fn is_out(&self, replica: u64) -> bool {
+        self.is_leaving(replica) || self.removed().iter().any(|s| s.replica == replica)
+    }
+
+    /// The level of the cluster, see [`LEVEL`].
+    pub fn level(&self) -> u32 {
+        self.standing.level.max(1)
+    }
+
+    /// Two leaders may have given one replica to two servers: the first has it, the other one
+    /// asks again. A server has one replica, the one it said last.
+    pub(super) fn joined(&mut self, index: u64, server: Server) -> Applied {
+        let holder = self.servers.get(&server.replica);
+        let was_removed = |s: &Server| s.node == server.node || s.replica == server.replica;
+        if holder.is_some_and(|s| s.node != server.node) || self.removed().iter().any(was_removed) {
+            return Applied::Updated;
+        }
+        // Two servers may have swapped their stores: neither takes the other's place.
+        let is_renamed = holder.is_some() && self.level() >= 2;
+        self.servers.retain(|_, known| known.node != server.node);
+        self.servers.insert(server.replica, server.clone());
+        if is_renamed { Applied::Updated } else { Applied::Placed(self.succeed(index, &server)) }
+    }
+
+    pub(super) fn change_cluster(&mut self, change: ClusterChange) -> Applied {
+        match change {
+            ClusterChange::Leaving(replica) => {
+                let has_others = self.active().any(|s| s.replica != replica);
+                if has_others && self.servers.contains_key(&replica) {
+                    self.standing.leaving.insert(replica);
+                }
+            }
+            ClusterChange::Removed(replica) => {
+                self.standing.leaving.remove(&replica);
+                self.standing.removed.extend(self.servers.remove(&replica));
+            }
+            ClusterChange::Level(level) => self.standing.level = self.standing.level.max(level),
+        }
+        Applied::Updated
+    }
+}

@@ -1,0 +1,124 @@
+//! The file in which a server of a cluster keeps the [`History`] of its store and what it knows
+//! of the others'. It is written in place, so it needs no room; one that is damaged counts as
+//! empty, which proves nothing against anybody.
+
+use bytes::{BufMut, BytesMut};
+use gust_cluster::doctor::{Fault, Finding};
+use gust_cluster::hello::Gust;
+use gust_cluster::history::{History, Run};
+use gust_jetstream::registry::Registry;
+use gust_storage::disk::{Disk, OpenMode};
+use gust_storage::record;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::io;
+
+const FILE: &str = "meta/ledger";
+/// Kind of the one frame that the file holds, with JSON in it.
+const KIND: u8 = 72;
+/// Bytes of the file: enough for 255 servers, as many as a group can have.
+const SIZE: usize = 32 << 10;
+
+/// See the module documentation. Stores are named by their ids, hexadecimal.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ledger {
+    /// That of this store.
+    pub history: History,
+    /// The latest that was heard of each other store.
+    pub seen: BTreeMap<String, Run>,
+    /// The level of the cluster: an older version must not replay the log.
+    pub level: u32,
+    /// Stores that a rescue gave up.
+    pub lost: Vec<String>,
+    /// Why the cluster does not take this store any more.
+    pub barred: Option<Finding>,
+}
+
+impl Ledger {
+    /// That of the store on `disk`.
+    pub fn read(disk: &dyn Disk) -> Self {
+        let read = || {
+            let mut bytes = vec![0; SIZE];
+            disk.open(FILE, OpenMode::Read).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+            let frame = record::read_frame(&bytes).ok().filter(|frame| frame.kind == KIND)?;
+            serde_json::from_slice(frame.body).ok()
+        };
+        read().unwrap_or_default()
+    }
+
+    /// Whether another server may take part, by what it says of itself; if not, why. `told`: the
+    /// step of its last status. What a server that may has reached is remembered.
+    pub fn admit(
+        &mut self,
+        registry: &Registry,
+        other: &Gust,
+        told: Option<Run>,
+    ) -> Result<(), (Fault, String)> {
+        let Gust { node, history, level, .. } = other;
+        if self.lost.contains(node) || registry.removed().iter().any(|s| s.node == *node) {
+            self.seen.remove(node);
+            return Err((Fault::ServerRemoved, "it was removed from the cluster".to_owned()));
+        }
+        if self.seen.get(node).is_some_and(|seen| history.lacks(seen)) {
+            let why = "its store is a copy or an old backup: it has forgotten what it did since";
+            return Err((Fault::StoreCopied, why.to_owned()));
+        }
+        if let Some(why) = too_old(*level, registry.level()) {
+            return Err((Fault::LevelHeldBack, why));
+        }
+        if let Some(now) = history.now() {
+            let known = [Some(now), told, self.seen.get(node).copied()].into_iter().flatten();
+            let steps = known.filter(|run| run.id == now.id).map(|run| run.steps).max();
+            self.seen.insert(node.clone(), Run { steps: steps.unwrap_or(0), ..now });
+        }
+        Ok(())
+    }
+
+    /// Durable on return.
+    pub fn write(&self, disk: &dyn Disk) -> io::Result<()> {
+        let (json, mut bytes) = (serde_json::to_vec(self)?, BytesMut::new());
+        record::put_frame(&mut bytes, KIND, 0, |b| b.put_slice(&json));
+        let whole = disk.open(FILE, OpenMode::ReadWrite).and_then(|file| {
+            file.read_exact_at(&mut [0], SIZE as u64 - 1)?;
+            Ok(file)
+        });
+        if let Ok(file) = whole {
+            file.write_all_at(&bytes, 0)?;
+            return file.sync();
+        }
+        bytes.resize(SIZE, 0);
+        let file = disk.open(FILE, OpenMode::Truncate)?;
+        file.write_all_at(&bytes, 0)?;
+        file.sync()?;
+        disk.sync_dir("meta")
+    }
+}
+
+/// Says so if a server that understands `level` cannot be in a cluster of level `needed`.
+pub fn too_old(level: u32, needed: u32) -> Option<String> {
+    let level = level.max(1);
+    (level < needed).then(|| format!("it understands level {level}, the cluster is at {needed}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use gust_storage::disk::hostile::HostileDisk;
+
+    #[test]
+    fn it_survives_a_power_cut_and_a_full_disk_and_is_empty_after_damage() {
+        let (disk, mut ledger) = (HostileDisk::new(1), Ledger::default());
+        disk.create_dir_all("meta").unwrap();
+        disk.sync_dir("").unwrap();
+        for id in 0..3 {
+            ledger.history.begin(id);
+            ledger.write(&disk).unwrap();
+            disk.set_free(0);
+        }
+        let disk = disk.crash(1);
+        assert_eq!(Ledger::read(&disk), ledger);
+        disk.flip_bit(FILE, 40, 1).unwrap();
+        assert_eq!(Ledger::read(&disk), Ledger::default());
+    }
+}

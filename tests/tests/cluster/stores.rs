@@ -1,0 +1,123 @@
+//! Stores that were put back, copied, swapped, and lost with their majority.
+
+use crate::doctor::{finds, gust, is_well};
+use crate::operations::{Site, eventually, login, settles};
+use crate::replicas::{store, wait_until_equal};
+use crate::streams::{create, wait_for_leader};
+use crate::world::{get, until};
+use gust_tests::process::Server;
+use serde_json::json;
+use std::fs;
+use std::path::Path;
+
+/// Three servers that all have one message of the stream `S`.
+async fn three() -> Site {
+    let site = Site::start(3, "").await;
+    create(&site.user, "S", json!({ "num_replicas": 3 })).await;
+    store(&site.user, "S.x", "1").await;
+    wait_until_equal(&site.user, "S", 3).await;
+    site
+}
+
+fn copy(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    assert!(
+        std::process::Command::new("cp").arg("-a").args([from, to]).status().unwrap().success()
+    );
+}
+
+fn on_store(server: &Server, line: &str) -> (i32, String) {
+    gust(&line.split(' ').chain(["-sd", server.store.to_str().unwrap()]).collect::<Vec<_>>())
+}
+
+async fn holds(server: &Server, messages: u64) {
+    eventually(async || get(server, "/jsz"), |jsz| jsz["messages"] == messages).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_old_backup_does_not_outvote_who_has_the_messages() {
+    let Site { mut cluster, user, .. } = three().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    let backup = third.dir().join("backup");
+    third.stop().unwrap();
+    copy(&third.store, &backup);
+    third.launch().unwrap();
+    second.kill().unwrap();
+    assert_eq!(store(&user, "S.x", "2").await, 2);
+    third.kill().unwrap();
+    copy(&backup, &third.store);
+    third.launch().unwrap();
+    finds(first, "store_copied", "n3", "");
+    until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
+    // Those two would agree that there is no second message.
+    first.kill().unwrap();
+    third.kill_and_restart().unwrap();
+    second.launch().unwrap();
+    finds(second, "no_quorum", "", "S");
+    assert!(third.get("/healthz").unwrap().1.contains("gust node rejoin"));
+    first.launch().unwrap();
+    third.stop().unwrap();
+    assert_eq!(on_store(first, "node rejoin").0, 2, "it runs");
+    assert_eq!(on_store(third, "node rejoin").0, 0);
+    third.launch().unwrap();
+    holds(third, 2).await;
+    finds(first, "quarantine", "n3", "");
+    fs::remove_dir_all(third.store.join("jetstream.quarantine")).unwrap();
+    is_well(first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn swapped_stores_go_on_and_a_copied_one_is_named() {
+    let Site { mut cluster, user, .. } = three().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    second.stop().unwrap();
+    third.stop().unwrap();
+    std::mem::swap(&mut second.store, &mut third.store);
+    second.launch().unwrap();
+    third.launch().unwrap();
+    assert_eq!(store(&user, "S.x", "2").await, 2);
+    settles(&user, "S", 2, |on| on == ["n1", "n2", "n3"]).await;
+    is_well(first);
+    second.stop().unwrap();
+    third.stop().unwrap();
+    copy(&second.store, &third.store);
+    second.launch().unwrap();
+    assert_eq!(store(&user, "S.x", "3").await, 3);
+    third.launch().unwrap();
+    finds(first, "store_copied", "n3", "");
+    assert_eq!(store(&user, "S.x", "4").await, 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_survivor_is_rescued_and_the_cluster_grows_again() {
+    let Site { mut cluster, .. } = three().await;
+    cluster.servers.iter_mut().for_each(|s| s.kill().unwrap());
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    assert_eq!(on_store(first, "cluster rescue --lost n1 --force").0, 2);
+    let (code, plan) = on_store(first, "cluster rescue --lost n2,n3");
+    assert!(
+        code == 1 && plan.contains("changes: 'A > S'") && plan.contains("the registry"),
+        "{plan}"
+    );
+    let (code, done) = on_store(first, "cluster rescue --lost n2,n3 --force");
+    assert!(code == 0 && done.contains("changes: 'A > S'"), "{done}");
+    for n in 2..4 {
+        first.kill_and_restart().unwrap();
+        let user = login(first, "a").await;
+        assert_eq!(store(&user, "S.x", &n.to_string()).await, n);
+        settles(&user, "S", n, |on| on == ["n1"]).await;
+    }
+    // One was not lost after all.
+    second.launch().unwrap();
+    until(|| second.log(), || get(second, "/jsz")["disabled"] == true);
+    second.stop().unwrap();
+    for server in [&mut *second, &mut *third] {
+        assert_eq!(on_store(server, "node rejoin").0, 0);
+        server.launch().unwrap();
+    }
+    wait_for_leader(second);
+    let user = login(second, "a").await;
+    settles(&user, "S", 3, |on| on.len() == 3).await;
+    first.kill().unwrap();
+    assert_eq!(store(&user, "S.x", "4").await, 4);
+}
