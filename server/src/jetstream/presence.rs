@@ -85,7 +85,8 @@ impl Presence {
                     dir.display()
                 );
                 shell::visit(server, group, move |member, io| {
-                    if member.standstill().is_none() {
+                    // A replica that was being made or copied has its files by now.
+                    if member.standstill().is_none() && is_missing(&dir) {
                         tracing::error!("JetStream stream '{account} > {}': {why}", config.name);
                         member.with_cx(io, |stream, cx| stream.fail(why, cx));
                     }
