@@ -19,11 +19,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 mod aside;
+pub mod documents;
 mod members;
 mod record;
 mod revision;
 mod servers;
 
+use documents::Documents;
 use members::Members;
 pub use members::{is_on, is_shared, made_at, server_of};
 pub use record::{
@@ -172,6 +174,7 @@ pub struct Registry {
     standing: Standing,
     revisions: BTreeMap<u64, Revision>,
     next_count: u64,
+    documents: Arc<Documents>,
     index: u64,
     term: u64,
 }
@@ -182,6 +185,7 @@ impl Registry {
     pub fn restore(snapshot: Snapshot) -> Self {
         let mut r = Self { index: snapshot.index, term: snapshot.term, ..Self::default() };
         r.count_from(snapshot.next_group.max(FIRST));
+        r.documents = Arc::new(snapshot.documents.unwrap_or_default());
         snapshot.streams.into_iter().for_each(|record| r.add(record));
         for record in snapshot.deleted {
             r.seen(record.group);
@@ -202,6 +206,7 @@ impl Registry {
             term: self.term,
             covered: 0,
             next_group: self.next_count,
+            documents: (self.documents.revision > 0).then(|| (*self.documents).clone()),
             streams: kept.chain(self.lost().map(|u| u.record.clone())).collect(),
             deleted: self.deleted.values().cloned().collect(),
             founding: self.founding.iter().copied().collect(),
@@ -273,6 +278,10 @@ impl Registry {
                 Applied::Restored(record)
             }
             AssetChange::Updated { group, config, version } => self.revise(group, config, version),
+            AssetChange::Written(write) => {
+                Arc::make_mut(&mut self.documents).apply(write);
+                Applied::Updated
+            }
             AssetChange::Founded { group } => {
                 self.founded(group);
                 Applied::Updated

@@ -12,6 +12,7 @@ use crate::unused::Unused;
 use bytes::{BufMut, BytesMut};
 use gust_jetstream::config::taker::Taker;
 use gust_jetstream::config::{StorageType, StreamConfig};
+use gust_jetstream::registry::documents::Documents;
 pub use gust_jetstream::registry::{
     Applied, Asset, AssetChange, AssetRecord, Logged, Registry, Replica, Server, Snapshot,
     Unserved, config_text,
@@ -267,6 +268,11 @@ impl Assets {
     /// All streams that this server has and does not serve. Others may.
     pub fn all_unserved(&self) -> Vec<Unserved> {
         self.registry.read().unserved().cloned().collect()
+    }
+
+    /// What was made in the console.
+    pub fn documents(&self) -> Arc<Documents> {
+        self.registry.read().documents()
     }
 
     /// The stream of that group.

@@ -511,6 +511,7 @@ impl Recovering {
             | AssetChange::Cluster(_)
             | AssetChange::Abandoned { .. }
             | AssetChange::Placed { .. }
+            | AssetChange::Written(_)
             | AssetChange::Renewed { .. }
             | AssetChange::Settled { .. } => {}
         }

@@ -1,6 +1,7 @@
 //! The registry's changes and snapshots as they are stored.
 
 use super::{ClusterChange, FOUNDER, Revision, Standing, is_shared};
+use super::documents::{Documents, Write};
 use crate::config::{StorageType, StreamConfig};
 use crate::json::{self, Strictness};
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,8 @@ pub enum AssetChange {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         version: Option<(u64, u64)>,
     },
+    /// Documents are written.
+    Written(Write),
     /// A stream has files: where they are missing from now on, they were lost.
     Founded {
         /// Its group.
@@ -186,6 +189,9 @@ pub struct Snapshot {
     pub covered: u64,
     /// Next count for a group number.
     pub next_group: u64,
+    /// The documents, if there ever were some.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub documents: Option<Documents>,
     /// The streams, those in memory left out.
     pub streams: Vec<AssetRecord>,
     /// Deleted streams whose files may still be there: the proof that they may go.
