@@ -80,6 +80,8 @@ pub struct User {
     pub proxy_required: bool,
     /// Plain text or bcrypt hash; empty if none.
     pub(crate) pass: String,
+    /// Instead of that, for a user made in the console.
+    pub(crate) verifiers: Vec<crate::managed::Verifier>,
 }
 
 impl std::fmt::Debug for User {

@@ -89,6 +89,9 @@ impl AccountSet {
         }
         if let Some(user) = self.users.get(login.user) {
             admit(user, login)?;
+            if !user.verifiers.is_empty() {
+                return crate::managed::verify(user, login.pass);
+            }
             if user.pass.is_empty() && self.certificates_map {
                 return Err(RefusalReason::CertificateRequired(login.user.to_owned()));
             }
@@ -137,7 +140,7 @@ impl AccountSet {
             admit(user, login)?;
             return Ok(AuthDecision::Accept(identity(user, Proof::Nothing)));
         }
-        if self.implicit_global {
+        if self.implicit_global || self.stays_open(login.kind) {
             return Ok(AuthDecision::Accept(self.global_identity("".into(), Proof::Nothing)));
         }
         Err(RefusalReason::NoCredentials)

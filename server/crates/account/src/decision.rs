@@ -89,6 +89,8 @@ pub enum Proof {
     Nothing,
     /// The password or the key of its entry in the table of users.
     OfUser,
+    /// The password with this [`crate::managed::Verifier::id`].
+    Verifier(u64),
     /// The name of its entry stands in a certificate.
     Certificate,
     /// The one token or the one password of a listener.

@@ -18,6 +18,7 @@ pub mod explain;
 mod explain_test;
 pub mod jwt;
 pub mod login;
+pub mod managed;
 pub mod nkey;
 pub mod operator;
 mod patterns;

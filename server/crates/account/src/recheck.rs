@@ -80,7 +80,9 @@ impl AccountSet {
         match who.proof {
             Proof::Elsewhere => self.recheck_account(who),
             Proof::Nothing => self.recheck_nobody(who, kind, now),
-            Proof::OfUser | Proof::Certificate => self.recheck_user(who, kind, now),
+            Proof::OfUser | Proof::Certificate | Proof::Verifier(_) => {
+                self.recheck_user(who, kind, now)
+            }
             Proof::OfListener(fingerprint) => {
                 self.recheck_listener(who, &known(who, kind, now), fingerprint)
             }
@@ -110,7 +112,12 @@ impl AccountSet {
             let reason = format!("user {:?} moved to another account", before.name);
             return Err(CloseWith::silently(reason));
         }
-        if who.proof == Proof::OfUser && !secret::same(&user.pass, &before.pass) {
+        let is_changed = match who.proof {
+            Proof::OfUser => !secret::same(&user.pass, &before.pass) || !user.verifiers.is_empty(),
+            Proof::Verifier(id) => !user.verifiers.iter().any(|v| v.id == id),
+            _ => false,
+        };
+        if is_changed {
             let reason = format!("credentials of user {:?} were changed", before.name);
             return Err(CloseWith::refused(reason));
         }

@@ -6,6 +6,7 @@ use crate::decision::Secret;
 use crate::dn::DistinguishedName;
 use crate::exchange::{Exchange, ExchangeError, Party};
 use crate::login::ConnectionKind;
+use crate::managed::Managed;
 use crate::operator::{Trust, TrustError};
 use crate::permissions::{Permissions, PermissionsError};
 use crate::secret;
@@ -35,6 +36,8 @@ pub struct AccountSet {
     /// Who presents nothing enters the global account.
     pub(crate) implicit_global: bool,
     auth_required: bool,
+    /// Only what was made in the console asks for credentials.
+    was_open: bool,
     gate: Gate,
     /// `websocket` and `mqtt` may have their own.
     websocket: Option<Gate>,
@@ -207,6 +210,7 @@ impl AccountSet {
             reordered,
             implicit_global,
             auth_required: options.requires_login() || implicit_global,
+            was_open: false,
             gate,
             websocket,
             mqtt: mqtt_gate,
@@ -220,6 +224,45 @@ impl AccountSet {
             has_services: false,
             accounts,
         })
+    }
+
+    /// With what was made in the console; see [`crate::managed`]. Under an operator all accounts
+    /// come from tokens, and nothing is added.
+    pub fn with_managed(mut self, managed: &Managed) -> Result<AccountSet, AccountError> {
+        if self.trust.is_some() || *managed == Managed::default() {
+            return Ok(self);
+        }
+        let mut shadowed = Vec::new();
+        for written in &managed.accounts {
+            match self.account(&written.name) {
+                Some(_) => shadowed.push(&written.name),
+                None => drop(self.put(Arc::new(account(written, None, false)?))),
+            }
+        }
+        self.set_exchange(exchange(&self.accounts, self.system.is_some()));
+        for (written, verifiers) in &managed.users {
+            let Some(account) = self.account(&written.account) else { continue };
+            let gates = [Some(&self.gate), self.websocket.as_ref(), self.mqtt.as_ref()];
+            let mut singles = gates.into_iter().flatten().filter_map(|gate| gate.single.as_ref());
+            let is_taken = singles.any(|(name, _)| **name == written.user);
+            // Without a verifier its empty password would count.
+            if !is_taken && !verifiers.is_empty() && !shadowed.contains(&&written.account) {
+                let user = User { verifiers: verifiers.clone(), ..user(written, account.clone())? };
+                self.users.entry(user.name.clone()).or_insert(Arc::new(user));
+            }
+        }
+        let hashes = managed.users.iter().flat_map(|(_, all)| all).map(|v| v.hash.as_str());
+        self.dummy_hash = self.dummy_hash.or_else(|| secret::dummy_hash(hashes).map(Secret));
+        // Some clients send credentials only where INFO asks for them.
+        self.was_open = !self.auth_required && !managed.requires_login;
+        self.implicit_global &= !managed.requires_login;
+        self.auth_required = true;
+        Ok(self)
+    }
+
+    /// Whether the configuration lets everybody in by this listener.
+    pub(crate) fn stays_open(&self, kind: ConnectionKind) -> bool {
+        self.was_open && self.own_gate(kind).is_none()
     }
 
     /// Adds or replaces an account; the exchange is the caller's to renew. Gives
@@ -395,5 +438,6 @@ fn user(written: &ConfigUser, account: Arc<Account>) -> Result<User, AccountErro
         allowed_connection_types: written.allowed_connection_types.clone(),
         proxy_required: written.proxy_required,
         pass: written.pass.clone(),
+        verifiers: Vec::new(),
     })
 }
