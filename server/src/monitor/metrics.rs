@@ -6,7 +6,6 @@ use gust_admin::Reply;
 use gust_admin::exposition::{CONTENT_TYPE, Exposition, Kind};
 use gust_jetstream::stream::is_public;
 use gust_jetstream::tally::BOUNDS;
-use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,10 +24,12 @@ struct StreamRow {
 }
 
 /// The document.
-pub async fn metrics(server: &Arc<Server>) -> Reply {
+pub async fn metrics(server: &Arc<Server>, query: &gust_admin::query::Query) -> Reply {
     let mut e = Exposition::new();
     process(server, &mut e);
-    varz(server, &mut e).await;
+    if let Err(why) = super::exporter::write(server, query, &mut e).await {
+        return Reply::text(400, why);
+    }
     connections(server, &mut e);
     super::doctorz::metrics(server, &mut e);
     jetstream(server, &mut e).await;
@@ -45,26 +46,6 @@ fn process(server: &Server, e: &mut Exposition) {
     e.single("gust_start_time_seconds", Kind::Gauge, "Start, seconds since the epoch", start)
         .single("gust_memory_bytes", Kind::Gauge, "Resident memory", usage.rss)
         .single("gust_cpu_seconds_total", Kind::Counter, "CPU time used", usage.cpu_seconds);
-}
-
-/// Every number of `/varz` under the name nats-server's exporter gives it.
-async fn varz(server: &Server, e: &mut Exposition) {
-    fn walk(e: &mut Exposition, name: &str, value: &Value, label: &[(&str, &str)]) {
-        match value {
-            Value::Number(n) => {
-                e.family(name, Kind::Gauge, "As in /varz").sample(name, label, n);
-            }
-            Value::Object(members) => {
-                for (key, value) in members {
-                    let key = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-                    walk(e, &format!("{name}_{key}"), value, label);
-                }
-            }
-            _ => {}
-        }
-    }
-    let document = super::varz::varz(server).await;
-    walk(e, "gnatsd_varz", &document, &[("server_id", &server.name)]);
 }
 
 fn connections(server: &Server, e: &mut Exposition) {

@@ -14,6 +14,7 @@ pub mod accountz;
 pub mod connz;
 pub mod doctorz;
 pub mod exchange;
+mod exporter;
 pub mod healthz;
 pub mod jsz;
 pub mod metrics;
@@ -126,7 +127,7 @@ impl Monitor {
             }
             "/doctorz" => Ok(doctorz::doctorz(&watch::report(&self.server))),
             "/debug/vars" => Ok(process::expvarz()),
-            "/metrics" => return metrics::metrics(&self.server).await,
+            "/metrics" => return metrics::metrics(&self.server, &query).await,
             _ => return Reply::not_found(),
         };
         match result {
