@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::io::{BufRead, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::PathBuf;
 use tokio::sync::watch;
 
@@ -48,8 +48,10 @@ impl Audit {
         let mut entries = VecDeque::new();
         if let Some(read) = file.as_ref().and_then(|f| std::fs::File::open(f).ok()) {
             // A line that was cut by a crash is left out.
-            let lines = std::io::BufReader::new(read).lines().map_while(Result::ok);
-            for entry in lines.filter_map(|l| serde_json::from_str::<Value>(&l).ok()) {
+            let lines = std::io::BufReader::new(read).split(b'\n').map_while(Result::ok);
+            for entry in
+                lines.filter_map(|l| serde_json::from_slice(&l).ok()).filter(Value::is_object)
+            {
                 entries.push_back(entry);
                 if entries.len() > MAX {
                     entries.pop_front();
@@ -100,8 +102,13 @@ impl Audit {
             std::fs::rename(path, path.with_file_name("audit.old.ndjson"))?;
         }
         let mut file = std::fs::OpenOptions::new();
-        let mut file = file.create(true).append(true).mode(0o600).open(path)?;
-        file.write_all(format!("{line}\n").as_bytes())
+        let mut file = file.create(true).read(true).append(true).mode(0o600).open(path)?;
+        // Behind a line that a crash has cut it still stands on one of its own.
+        let (end, mut last) = (file.metadata()?.len(), [b'\n']);
+        file.read_at(&mut last, end.saturating_sub(1))?;
+        let lead = if last == [b'\n'] { "" } else { "\n" };
+        file.write_all(format!("{lead}{line}\n").as_bytes())?;
+        file.sync_data()
     }
 
     /// The entries after `after`, oldest first.

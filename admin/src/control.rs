@@ -5,10 +5,12 @@
 
 use crate::users::ConfiguredUser;
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::any::Any;
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// What comes later.
@@ -22,7 +24,24 @@ pub trait Control: Send + Sync + 'static {
     fn users(&self) -> Vec<ConfiguredUser>;
     /// Its counters.
     fn sample(&self) -> Sample;
-    /// All streams with their consumers.
+    /// Asks the admin plane of the server of that name; `None`: no answer within `wait`.
+    fn ask_peer<'a>(
+        &'a self,
+        node: &'a str,
+        question: Bytes,
+        wait: Duration,
+    ) -> Later<'a, Option<Bytes>>;
+    /// Puts accounts, credentials and settings in force as they are in the store now.
+    fn apply(&self) -> Later<'_, ()>;
+    /// Whether the configuration has a client of this user name.
+    fn has_user(&self, name: &str) -> bool;
+    /// The last login with each password since the start: its id, when (ns), and from where.
+    fn logins(&self) -> Vec<(u64, i64, String)>;
+    /// Logs in as a client would. A refusal is `PermissionDenied`.
+    fn log_in<'a>(&'a self, user: &'a str, password: &'a str) -> Later<'a, std::io::Result<()>>;
+    /// All streams of the cluster as they are without a leader: what the registry knows.
+    fn registered(&self) -> Vec<StreamFacts>;
+    /// The streams it leads, with their consumers, and those it has and cannot serve.
     fn streams(&self) -> Later<'_, Vec<StreamFacts>>;
     /// What JetStream would make of the configuration of a stream; changes nothing. An
     /// error is what its API would answer.
@@ -117,10 +136,25 @@ pub struct Sample {
     pub api_total: u64,
     /// Of these, errors.
     pub api_errors: u64,
+    /// Connections accepted since the start.
+    pub total_connections: u64,
+    /// Connections allowed.
+    pub max_connections: u64,
+    /// Share of the limit for file streams that is used, percent.
+    pub storage_pct: f32,
+    /// Free bytes on the store's disk.
+    pub disk_free: u64,
+    /// Starts with this store.
+    pub boots: u64,
+    /// Deliveries besides the first, since the start.
+    pub redeliveries: u64,
+    /// Count and ns of publishes, of acknowledgements and of syncs since the start.
+    pub timings: [(u64, u64); 3],
 }
 
 /// A stream at a glance.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct StreamFacts {
     /// Its account.
     pub account: String,
@@ -131,11 +165,19 @@ pub struct StreamFacts {
     /// What it catches.
     pub subjects: Vec<String>,
     /// `file` or `memory`.
-    pub storage: &'static str,
+    pub storage: String,
     /// `limits`, `interest` or `workqueue`.
-    pub retention: &'static str,
+    pub retention: String,
     /// Copies wanted.
     pub replicas: i64,
+    /// That number changes with the cluster's.
+    pub follows_default: bool,
+    /// The server that leads it.
+    pub leader: Option<String>,
+    /// The servers that are to have it, the leader too.
+    pub peers: Vec<Replica>,
+    /// Its replicas are not yet those it is to have.
+    pub is_moving: bool,
     /// Nothing can be changed any more.
     pub sealed: bool,
     /// Messages in it.
@@ -158,8 +200,24 @@ pub struct StreamFacts {
     pub consumers: Vec<ConsumerFacts>,
 }
 
+/// The key of a stream's metadata that says `default` if [`StreamFacts::follows_default`].
+pub const REPLICAS_KEY: &str = "io.gust.replicas";
+
+/// A replica of a stream.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Replica {
+    /// Its server.
+    pub name: String,
+    /// It is connected and in step with the leader.
+    pub current: bool,
+    /// Entries of the log that it lacks.
+    pub lag: u64,
+}
+
 /// A consumer at a glance.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ConsumerFacts {
     /// Its name.
     pub name: String,
@@ -193,6 +251,8 @@ pub struct ConsumerFacts {
     pub acked_at: Option<i64>,
     /// It is paused for so long, ns.
     pub paused_for: Option<i64>,
+    /// Numbers in its metadata below `io.nats.monitor.`, by the rest of their keys.
+    pub thresholds: Vec<(String, u64)>,
 }
 
 /// An account at a glance.
@@ -202,7 +262,7 @@ pub struct AccountFacts {
     pub name: String,
     /// Its name for people.
     pub display_name: String,
-    /// `built-in`, `config` or `jwt`.
+    /// `built-in`, `config`, `managed` or `jwt`.
     pub source: &'static str,
     /// It is the system account.
     pub is_system: bool,
@@ -214,10 +274,6 @@ pub struct AccountFacts {
     pub in_msgs: u64,
     /// Messages delivered since the start.
     pub out_msgs: u64,
-    /// Bytes in memory streams.
-    pub memory: u64,
-    /// Bytes in file streams.
-    pub storage: u64,
     /// It may use JetStream.
     pub jetstream: bool,
     /// Limits by name: `max_connections`, `max_storage` …; only those there are.
@@ -231,6 +287,8 @@ pub struct AccountFacts {
 pub struct Message {
     /// Subject.
     pub subject: Bytes,
+    /// Where one that was received wants its answer, or empty.
+    pub reply: Bytes,
     /// Raw headers, or empty.
     pub headers: Bytes,
     /// Payload.
@@ -290,12 +348,13 @@ pub struct Unacked {
 }
 
 /// One of the things that make up the health of a server.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Signal {
     /// `process`, `client_port`, `monitoring`, `store_writable` or `stream_leaders`.
-    pub id: &'static str,
+    pub id: String,
     /// `ok`, `warn`, `bad` or `off`.
-    pub state: &'static str,
+    pub state: String,
     /// In a few words.
     pub text: String,
     /// What is wrong: account, stream, reason.

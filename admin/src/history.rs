@@ -3,11 +3,12 @@
 //! They go on after a restart, if there is a place for files.
 //!
 //! One ring has a row for every ten seconds of two days, one for every five minutes of
-//! thirty. Together they need less than 2 MiB, and grow to that only with time.
+//! thirty. Together they need less than 3 MiB, and grow to that only with time.
 
 use crate::control::Sample;
 use crate::shelf::Shelf;
 use crate::time::{SECOND, now};
+use crate::tracker::Snapshot;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ const COARSE_ROWS: usize = 30 * 288;
 const MAX_POINTS: usize = 720;
 
 /// What is kept: id, title and unit.
-pub const METRICS: [(&str, &str, &str); 14] = [
+pub const METRICS: [(&str, &str, &str); 26] = [
     ("cpu_pct", "CPU", "pct"),
     ("memory", "Memory", "bytes"),
     ("connections", "Connections", "count"),
@@ -39,6 +40,18 @@ pub const METRICS: [(&str, &str, &str); 14] = [
     ("storage", "Stored", "bytes"),
     ("api_per_s", "JetStream requests", "per_s"),
     ("api_errors_per_s", "JetStream requests refused", "per_s"),
+    ("total_connections", "Connections since the start", "count"),
+    ("max_connections", "Connections allowed", "count"),
+    ("connections_pct", "Connection usage", "pct"),
+    ("messages", "Stored messages", "count"),
+    ("storage_pct", "JetStream usage", "pct"),
+    ("publish_ms", "Publish latency", "ms"),
+    ("ack_ms", "Ack latency", "ms"),
+    ("sync_ms", "Sync time", "ms"),
+    ("redeliveries_per_s", "Redeliveries", "per_s"),
+    ("leaderless", "Streams without a leader", "count"),
+    ("disk_free", "Disk free", "bytes"),
+    ("boots", "Starts", "count"),
 ];
 /// Of these, the one that is a count of events and adds up.
 const SUMMED: usize = 8;
@@ -46,8 +59,29 @@ const SUMMED: usize = 8;
 /// Values of [`METRICS`].
 pub type Row = [f32; METRICS.len()];
 
-/// Values between two samples. `streams` and `consumers` are counted elsewhere.
-pub fn row(before: &Sample, now: &Sample, streams: usize, consumers: usize) -> Row {
+/// The value of a metric for the cluster, from those of its servers; `NaN` without any.
+pub fn of_cluster(id: &str, values: impl Iterator<Item = f64>) -> f64 {
+    let known: Vec<f64> = values.filter(|v| !v.is_nan()).collect();
+    let all = known.iter().copied();
+    match id {
+        "cpu_pct" => all.sum::<f64>() / known.len() as f64,
+        "disk_free" => all.fold(f64::NAN, f64::min),
+        _ if id == "leaderless" || id.ends_with("_pct") || id.ends_with("_ms") => {
+            all.fold(f64::NAN, f64::max)
+        }
+        _ => all.reduce(|a, b| a + b).unwrap_or(f64::NAN),
+    }
+}
+
+/// Values of the server `node` between two samples. A stream counts where it is led.
+pub fn row(before: &Sample, now: &Sample, snapshot: &Snapshot, node: &str) -> Row {
+    let led_by = |node| {
+        snapshot.streams.iter().map(|row| &row.facts).filter(move |s| s.leader.as_deref() == node)
+    };
+    let mean_ms = |i: usize| {
+        let ((n, ns), (n_before, ns_before)) = (now.timings[i], before.timings[i]);
+        ns.saturating_sub(ns_before) as f32 / n.saturating_sub(n_before) as f32 / 1e6
+    };
     let seconds = ((now.at - before.at) as f64 / SECOND as f64).max(0.001);
     let rate = |a: u64, b: u64| (b.saturating_sub(a) as f64 / seconds) as f32;
     [
@@ -60,11 +94,23 @@ pub fn row(before: &Sample, now: &Sample, streams: usize, consumers: usize) -> R
         rate(before.in_bytes, now.in_bytes),
         rate(before.out_bytes, now.out_bytes),
         now.slow_consumers.saturating_sub(before.slow_consumers) as f32,
-        streams as f32,
-        consumers as f32,
+        led_by(Some(node)).count() as f32,
+        led_by(Some(node)).map(|s| s.consumers.len()).sum::<usize>() as f32,
         now.storage as f32,
         rate(before.api_total, now.api_total),
         rate(before.api_errors, now.api_errors),
+        now.total_connections as f32,
+        now.max_connections as f32,
+        now.connections as f32 * 100.0 / now.max_connections.max(1) as f32,
+        led_by(Some(node)).map(|s| s.messages).sum::<u64>() as f32,
+        now.storage_pct,
+        mean_ms(0),
+        mean_ms(1),
+        mean_ms(2),
+        rate(before.redeliveries, now.redeliveries),
+        led_by(None).count() as f32,
+        now.disk_free as f32,
+        now.boots as f32,
     ]
 }
 
@@ -109,17 +155,26 @@ impl<const N: usize> Ring<N> {
             self.last = slot - 1;
         }
         let missed = (slot - self.last - 1).clamp(0, self.most as i64);
-        (0..missed).for_each(|_| self.rows.push_back([f32::NAN; N]));
+        (0..missed).for_each(|_| self.append([f32::NAN; N]));
         if slot > self.last {
-            self.rows.push_back(row);
+            self.append(row);
             self.last = slot;
             if let Some(Err(e)) = self.shelf.as_ref().map(|shelf| shelf.put(slot, &row)) {
                 tracing::error!("the history of the console ends with this process: {e}");
                 self.shelf = None;
             }
         }
-        let over = self.rows.len().saturating_sub(self.most);
-        self.rows.drain(..over);
+    }
+
+    fn append(&mut self, row: [f32; N]) {
+        let len = self.rows.len();
+        if len == self.most {
+            self.rows.pop_front();
+        } else if len == self.rows.capacity() {
+            // A ring comes to use all it has, so it gets no more than its limit.
+            self.rows.reserve_exact(len.max(4).min(self.most - len));
+        }
+        self.rows.push_back(row);
     }
 
     /// Columns `wanted` of the last `seconds`, thinned to what a screen can show.
@@ -183,6 +238,45 @@ impl Columns {
     }
 }
 
+/// [`Columns`] as JSON can carry them.
+pub type Points = (i64, Vec<i64>, Vec<Vec<Option<f32>>>);
+
+/// The histories of servers on one axis of time, as the API shows them: for each id first the
+/// cluster's series, whose `node` is `null`, then those of the servers if there are several.
+pub fn merged(all: &[(String, Points)], ids: &[&str]) -> Value {
+    let step = all.iter().map(|(_, points)| points.0).max().unwrap_or(STEP).max(1);
+    let slots = |points: &Points| points.1.iter().map(|t| t / step).collect::<Vec<_>>();
+    let mut axis: Vec<i64> = all.iter().flat_map(|(_, points)| slots(points)).collect();
+    axis.sort_unstable();
+    axis.dedup();
+    // Servers take their samples at different moments: the sum would dip where one is to come.
+    let ends = all.iter().filter_map(|(_, points)| Some(points.1.last()? / step));
+    let newest = axis.last().copied().unwrap_or_default();
+    let end = ends.filter(|end| newest - end <= STEP / RECENT).min().unwrap_or(newest);
+    axis.retain(|slot| *slot <= end);
+    let mut series = Vec::new();
+    for (i, id) in ids.iter().enumerate() {
+        let aligned = |(_, points): &(String, Points)| -> Vec<f64> {
+            let (slots, column) = (slots(points), points.2.get(i).map_or(&[][..], |c| c));
+            let at = |slot: &i64| {
+                let within =
+                    slots.partition_point(|s| s < slot)..slots.partition_point(|s| s <= slot);
+                let values = column.get(within).unwrap_or_default().iter().flatten().copied();
+                f64::from(together(values, *id == METRICS[SUMMED].0))
+            };
+            axis.iter().map(at).collect()
+        };
+        let columns: Vec<Vec<f64>> = all.iter().map(aligned).collect();
+        let whole = (0..axis.len()).map(|at| short(of_cluster(id, columns.iter().map(|c| c[at]))));
+        series.push(json!({ "id": id, "node": null, "v": whole.collect::<Value>() }));
+        for ((node, _), column) in all.iter().zip(columns).filter(|_| all.len() > 1) {
+            series.push(json!({ "id": id, "node": node, "v": column.into_iter().map(short).collect::<Value>() }));
+        }
+    }
+    let times: Vec<i64> = axis.iter().map(|slot| slot * step).collect();
+    json!({ "step_s": step, "t": times, "series": series })
+}
+
 /// A number with as many digits as somebody reads; `null` if it is unknown.
 pub fn short(n: f64) -> Value {
     match n {
@@ -224,7 +318,8 @@ impl History {
     /// Goes on with what `directory` has.
     pub fn open(directory: Option<&PathBuf>) -> Self {
         let Some(directory) = directory else { return Self::default() };
-        let file = |name| directory.join(name);
+        // Rows of another length cannot be read.
+        let file = |name| directory.join(format!("{name}-{}", METRICS.len()));
         Self {
             recent: Ring::new(RECENT, RECENT_ROWS),
             fine: Ring::kept(STEP, FINE_ROWS, &file("history-10s")),
@@ -267,6 +362,16 @@ impl History {
         ring.columns(seconds, wanted, Some(SUMMED))
     }
 
+    /// The same by the ids of metrics, for another server; `None`: one is unknown.
+    pub fn points(&self, seconds: i64, ids: &[String]) -> Option<Points> {
+        let wanted: Option<Vec<usize>> =
+            ids.iter().map(|id| METRICS.iter().position(|m| m.0 == id)).collect();
+        let Columns { step, times, values } = self.columns(seconds, &wanted?);
+        let known =
+            |column: Vec<f32>| column.into_iter().map(|v| v.is_finite().then_some(v)).collect();
+        Some((step, times, values.into_iter().map(known).collect()))
+    }
+
     /// Whether a range shows more than the one before it.
     pub fn has(&self, range: usize) -> bool {
         let before = range.checked_sub(1).map_or(0, |i| RANGES[i].1);
@@ -288,6 +393,10 @@ mod tests {
             history.push(i * STEP, row);
         }
         assert_eq!((history.fine.rows.len(), history.coarse.rows.len()), (FINE_ROWS, COARSE_ROWS));
+        assert!(
+            (history.fine.rows.capacity() + history.coarse.rows.capacity()) * size_of::<Row>()
+                < 3 << 20
+        );
         let month = history.columns(30 * 86400, &[0, SUMMED]);
         assert!(month.times.len() <= MAX_POINTS && month.times.len() > MAX_POINTS / 2);
         assert!(month.values[0].iter().all(|v| *v == 50.0));
@@ -325,6 +434,15 @@ mod tests {
         std::fs::write(&file, [7; 100]).unwrap();
         assert_eq!(Ring::<1>::kept(10, 4, &file).rows.len(), 0);
         std::fs::remove_file(&file).unwrap();
+    }
+
+    #[test]
+    fn histories_with_different_steps_add_up() {
+        let old = (20, vec![0, 20, 40], vec![vec![Some(1.0), Some(2.0), Some(9.0)]]);
+        let young = (10, vec![20, 30], vec![vec![Some(10.0), Some(20.0)]]);
+        let all = merged(&[("a".into(), old), ("b".into(), young)], &["memory"]);
+        assert_eq!((&all["t"], &all["series"][0]["v"]), (&json!([0, 20]), &json!([1, 17])));
+        assert_eq!(all["series"][2]["v"], json!([null, 15]));
     }
 
     #[test]

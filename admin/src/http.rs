@@ -118,7 +118,8 @@ impl Reply {
 pub struct Response {
     /// The reply.
     pub reply: Reply,
-    /// The rest, until the sender is dropped.
+    /// The rest, until the sender is dropped. An empty part breaks the connection, so that what
+    /// failed half way does not look whole.
     pub more: Option<mpsc::Receiver<Bytes>>,
 }
 
@@ -276,17 +277,19 @@ struct Content {
 
 impl Body for Content {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = &'static str;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         if !self.there.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(std::mem::take(&mut self.there)))));
         }
         match &mut self.more {
-            Some(more) => more.poll_recv(cx).map(|part| part.map(|p| Ok(Frame::data(p)))),
+            Some(more) => more.poll_recv(cx).map(|part| {
+                part.map(|p| if p.is_empty() { Err("given up") } else { Ok(Frame::data(p)) })
+            }),
             None => Poll::Ready(None),
         }
     }

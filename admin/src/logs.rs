@@ -54,9 +54,13 @@ pub struct Wanted {
 
 impl Wanted {
     fn has(&self, line: &Line) -> bool {
-        (self.levels.is_empty() || self.levels.contains(&line.level))
-            && (self.component.is_empty() || self.component == line.component)
-            && (self.text.is_empty() || line.text.to_lowercase().contains(&self.text))
+        self.matches([line.level, line.component, &line.text])
+    }
+
+    pub(crate) fn matches(&self, [level, component, text]: [&str; 3]) -> bool {
+        (self.levels.is_empty() || self.levels.contains(&level))
+            && (self.component.is_empty() || self.component == component)
+            && (self.text.is_empty() || text.to_lowercase().contains(&self.text))
     }
 }
 
@@ -144,12 +148,17 @@ impl Logs {
 }
 
 /// Parts of the server, as the console names them.
-pub const COMPONENTS: [&str; 6] = ["core", "js", "route", "raft", "auth", "admin"];
+pub const COMPONENTS: [&str; 9] =
+    ["core", "js", "route", "leaf", "raft", "ws", "mqtt", "auth", "admin"];
 
-fn component(target: &str) -> &'static str {
+/// The part of the server that the module `target` belongs to.
+pub fn component(target: &str) -> &'static str {
     let within = |parts: &[&str]| parts.iter().any(|part| target.contains(part));
     match () {
-        () if within(&["gust_admin", "::admin"]) => "admin",
+        () if within(&["gust_admin", "::admin", "::managed"]) => "admin",
+        () if within(&["leaf"]) => "leaf",
+        () if within(&["mqtt"]) => "mqtt",
+        () if within(&["websocket", "::upgrade"]) => "ws",
         () if within(&["jetstream", "gust_node", "gust_storage"]) => "js",
         () if within(&["::route", "gust_cluster"]) => "route",
         () if within(&["raft"]) => "raft",

@@ -11,12 +11,14 @@ use crate::logs::Logs;
 use crate::problem::{Kind, Problem};
 use crate::query::Query;
 use crate::session::{Sessions, Source, Who, secret};
+use crate::store::Store;
 use crate::time::{SECOND, now};
 use crate::tracker::{Marks, Tracker};
-use crate::users::Users;
+use crate::users::User;
 use hyper::header::{HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -30,7 +32,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
                       frame-ancestors 'none'";
 
 /// Where and how it is served.
-#[derive(Debug, Clone, Default)]
+#[derive(Clone, Default)]
 pub struct Terms {
     /// It listens with TLS.
     pub encrypted: bool,
@@ -38,8 +40,12 @@ pub struct Terms {
     pub plaintext: bool,
     /// The port, which tells the cookies of several servers on one host apart.
     pub port: u16,
-    /// Where users and tokens are kept; `None`: nowhere.
+    /// Where history, audit and logs are kept; `None`: nowhere.
     pub directory: Option<PathBuf>,
+    /// Seals passwords of credentials; `None`: they are shown once.
+    pub sealing_key: Option<String>,
+    /// What further nodes join with; `None`: the server runs from a configuration.
+    pub join_token: Option<String>,
 }
 
 /// See the module documentation.
@@ -48,8 +54,12 @@ pub struct Plane {
     pub control: Arc<dyn Control>,
     /// How it is served.
     pub terms: Terms,
-    /// Users and tokens.
-    pub users: Users,
+    /// The server's name.
+    pub name: String,
+    /// What was made in the console.
+    pub store: Arc<Store>,
+    /// When API tokens were last used at this server, ns, by id.
+    pub tokens_used: Mutex<HashMap<String, i64>>,
     /// Sessions of browsers.
     pub sessions: Sessions,
     /// Log-ins that failed.
@@ -57,7 +67,7 @@ pub struct Plane {
     /// One password is checked at a time: each takes a core for a tenth of a second.
     pub checking: Semaphore,
     /// With this the first user is made, while there is none.
-    setup: Mutex<Option<String>>,
+    setup: String,
     /// The last lines of the log.
     pub logs: Arc<Logs>,
     /// Who changed what.
@@ -92,16 +102,21 @@ const SELDOM: u64 = 6;
 
 impl Plane {
     /// The plane of a server.
-    pub fn new(control: Arc<dyn Control>, terms: Terms, logs: Arc<Logs>) -> Arc<Self> {
-        let users = Users::open(terms.directory.as_ref().map(|d| d.join("console.json")));
-        let setup = (users.is_empty() && control.users().is_empty()).then(secret);
+    pub fn new(
+        control: Arc<dyn Control>,
+        store: Arc<Store>,
+        terms: Terms,
+        logs: Arc<Logs>,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            name: control.system()["server_name"].as_str().unwrap_or_default().to_owned(),
             control,
-            users,
+            store,
+            tokens_used: Mutex::default(),
             sessions: Sessions::default(),
             attempts: Attempts::default(),
             checking: Semaphore::new(1),
-            setup: Mutex::new(setup),
+            setup: secret(),
             logs,
             audit: Audit::open(terms.directory.as_ref()),
             history: Mutex::new(History::open(terms.directory.as_ref())),
@@ -115,46 +130,74 @@ impl Plane {
         })
     }
 
-    /// Keeps the history until it is dropped.
+    /// Keeps history, log and sessions, and does operations, until it is dropped.
     pub async fn run(self: Arc<Self>) {
+        if let Some(directory) = &self.terms.directory {
+            tokio::spawn(crate::spool::begin(directory, self.logs.clone()));
+        }
+        if self.is_managed() {
+            tokio::spawn(crate::reconcile::run(self.clone()));
+        }
         let mut before = self.control.sample();
         let mut beats = tokio::time::interval(Duration::from_secs(history::STEP as u64));
         beats.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        let mut looking: Option<tokio::task::JoinHandle<()>> = None;
         for n in 0u64.. {
             beats.tick().await;
             // A look at all streams wakes their shards: often only while somebody watches.
             let at = now();
             if n.is_multiple_of(SELDOM) || at - self.used.load(Relaxed) < WATCHED {
-                self.tracker.look(&*self.control, at).await;
-                let accounts = self.control.accounts(None);
-                let rows = accounts.into_iter().map(|a| (a.name, a.in_msgs, a.out_msgs));
-                self.accounts.rates(rows, at);
+                let plane = self.clone();
+                // A server that does not answer leaves no gap in the history of this one.
+                looking = looking.filter(|task| !task.is_finished()).or_else(|| {
+                    Some(tokio::spawn(async move {
+                        plane.look().await;
+                        api::accounts::traffic(&plane).await;
+                    }))
+                });
             }
-            let last = self.tracker.last();
-            let consumers = last.streams.iter().map(|row| row.facts.consumers.len()).sum();
             let sample = self.control.sample();
-            self.pulse();
+            self.own_pulse();
             // Right after the start there is nothing to compare with.
             if sample.at - before.at >= SECOND {
-                let row = history::row(&before, &sample, last.streams.len(), consumers);
+                let row = history::row(&before, &sample, &self.tracker.last(), &self.name);
                 self.history.lock().push(sample.at / SECOND, row);
                 before = sample;
             }
+            self.share_sessions().await;
         }
     }
 
-    /// The numbers of the moment.
-    pub fn pulse(&self) -> Value {
+    /// Whether it was started by `gust serve`.
+    pub fn is_managed(&self) -> bool {
+        self.terms.join_token.is_some()
+    }
+
+    /// The cluster's numbers of the moment.
+    pub(crate) async fn pulse(&self) -> Value {
+        let (nodes, last) = (self.nodes().await, self.tracker.last());
+        let mut shown = json!({ "t": now() / SECOND, "nodes": nodes.len() });
+        for id in METRICS.iter().map(|m| m.0).chain(["max_storage"]) {
+            shown[id] = short(history::of_cluster(id, nodes.iter().filter_map(|n| n[id].as_f64())));
+        }
+        shown["nodes_up"] = nodes.iter().filter(|n| n["state"] == "ok").count().into();
+        shown["streams"] = last.streams.len().into();
+        shown["consumers"] = last.streams.iter().map(|row| row.paces.len()).sum::<usize>().into();
+        shown["largest_lag"] = last.streams.iter().filter_map(|row| row.lag()).max().into();
+        shown["revision"] = self.store.state().revision.into();
+        shown
+    }
+
+    /// Those of this server.
+    pub(crate) fn own_pulse(&self) -> Value {
         let mut pulse = self.pulse.lock();
         let sample = self.control.sample();
         if !pulse.shown.is_null() && sample.at - pulse.base.at < BEAT {
             return pulse.shown.clone();
         }
-        let last = self.tracker.last();
-        let consumers = last.streams.iter().map(|row| row.facts.consumers.len()).sum();
         // Without an earlier sample there are no rates: a moment ago it was the same.
         let base = if pulse.shown.is_null() { sample } else { pulse.base };
-        let row = history::row(&base, &sample, last.streams.len(), consumers);
+        let row = history::row(&base, &sample, &self.tracker.last(), &self.name);
         if base.at != sample.at {
             self.history.lock().watch(sample.at / SECOND, row);
         }
@@ -165,22 +208,14 @@ impl Plane {
         shown["slow_consumers"] = sample.slow_consumers.into();
         let system = self.control.system();
         shown["max_storage"] = system["jetstream"]["max_storage"].clone();
-        let nodes = self.control.nodes();
-        shown["nodes"] = nodes.len().into();
-        shown["nodes_up"] = nodes.iter().filter(|n| n["state"] == "ok").count().into();
-        shown["largest_lag"] = last.streams.iter().filter_map(|row| row.lag()).max().into();
         *pulse = Pulse { base: sample, shown: shown.clone() };
         shown
     }
 
     /// The token that makes the first user, while there is none.
     pub fn setup(&self) -> Option<String> {
-        self.setup.lock().clone()
-    }
-
-    /// The first user is there.
-    pub fn is_set_up(&self) {
-        *self.setup.lock() = None;
+        let has_none = self.store.state().users.is_empty() && self.control.users().is_empty();
+        has_none.then(|| self.setup.clone())
     }
 
     /// The user of that name, wherever they come from. The configuration comes first.
@@ -192,13 +227,43 @@ impl Plane {
             role: u.role,
             source: Source::Config,
         });
-        who.or_else(|| self.users.find(name))
+        who.or_else(|| {
+            let User { name, role, may_read_payload, .. } = self.made_user(name)?;
+            // Who may make credentials and consumers can read messages anyway.
+            let may_read_payload = may_read_payload || role >= crate::session::Role::Operator;
+            Some(Who { name, role, may_read_payload, source: Source::Console })
+        })
+    }
+
+    fn made_user(&self, name: &str) -> Option<User> {
+        self.store.state().users.iter().find(|u| u.name == name).cloned()
+    }
+
+    /// Who has this API token.
+    fn token(&self, secret: &str) -> Option<Who> {
+        let digest = data_encoding::HEXLOWER.encode(&crate::session::digest(secret)?);
+        let (state, now) = (self.store.state(), now());
+        let token = state
+            .tokens
+            .iter()
+            .find(|t| t.digest == digest && (t.expires == 0 || t.expires > now))?;
+        let mut used = self.tokens_used.lock();
+        if used.insert(token.id.clone(), now).is_none() {
+            used.retain(|id, _| state.tokens.iter().any(|t| t.id == *id));
+        }
+        let may_read_payload = token.role >= crate::session::Role::Operator;
+        Some(Who {
+            name: token.name.clone(),
+            role: token.role,
+            may_read_payload,
+            source: Source::Token,
+        })
     }
 
     /// The hash of a user's password.
     pub fn hash_of(&self, name: &str) -> Option<String> {
         let configured = self.control.users().into_iter().find(|u| u.name == name);
-        configured.map(|u| u.password).or_else(|| self.users.hash_of(name))
+        configured.map(|u| u.password).or_else(|| Some(self.made_user(name)?.password))
     }
 
     /// Name of the cookie with the session.
@@ -218,9 +283,9 @@ impl Plane {
     /// Who asks.
     pub fn who(&self, request: &Request) -> Option<Who> {
         if let Some(token) = bearer(request) {
-            return self.users.token(token);
+            return self.token(token);
         }
-        let (name, _) = self.sessions.find(self.session(request))?;
+        let (name, _) = self.sessions.find(self.session(request), |user| self.hash_of(user))?;
         self.user(&name)
     }
 
@@ -233,7 +298,14 @@ impl Plane {
         let done = match self.gate(&request) {
             Ok((endpoint, params, who)) => {
                 let call = Call { plane: self, params, who, request };
-                (endpoint.run)(call).await
+                // A change and its entry in the audit do not end with the connection that asked.
+                let served = tokio::spawn(crate::cluster::serve(endpoint, call)).await;
+                served.unwrap_or_else(|e| {
+                    Err(Problem::new(
+                        Kind::Internal,
+                        format!("A fault of Gust, please report it: {e}"),
+                    ))
+                })
             }
             Err(problem) => Err(problem),
         };
@@ -250,8 +322,13 @@ impl Plane {
             let detail = "Changes are only taken from the console's own pages";
             return Err(Problem::new(Kind::CrossSite, detail));
         }
-        if !endpoint.rehearses && !Query::parse(&request.query).get("dry_run").is_empty() {
-            return Err(Problem::invalid("This has no dry_run: it would be done"));
+        match Query::parse(&request.query).get("dry_run") {
+            "" => {}
+            _ if !endpoint.rehearses => {
+                return Err(Problem::invalid("This has no dry_run: it would be done"));
+            }
+            "true" | "1" | "false" | "0" => {}
+            _ => return Err(Problem::invalid("dry_run is true or false")),
         }
         let who = self.who(request);
         let Some(role) = endpoint.role else { return Ok((endpoint, params, who)) };
@@ -264,8 +341,31 @@ impl Plane {
                 Kind::Forbidden,
                 format!("{} is {} here; this needs {}", who.name, who.role.name(), role.name()),
             )),
-            Some(_) => Ok((endpoint, params, who)),
+            Some(_) => self.may_change(endpoint).map(|()| (endpoint, params, who)),
         }
+    }
+
+    /// Whether the lifecycle allows it.
+    fn may_change(&self, endpoint: &api::Endpoint) -> Result<(), Problem> {
+        if endpoint.method == "GET" || endpoint.path.ends_with("/reveal") {
+            return Ok(());
+        }
+        let runtime = &self.store.state().runtime;
+        if let Some((by, _)) =
+            runtime.archived.as_ref().filter(|_| !endpoint.path.ends_with("/unarchive"))
+        {
+            return Err(Problem::new(
+                Kind::Archived,
+                format!("{by} archived this cluster: restore it in Settings to change something"),
+            ));
+        }
+        if self.is_managed() && !runtime.is_serving() && endpoint.path.starts_with("/accounts/") {
+            return Err(Problem::new(
+                Kind::Prerequisite,
+                "Messaging is not ready: enable it in Settings, and wait until that is done",
+            ));
+        }
+        Ok(())
     }
 }
 

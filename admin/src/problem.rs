@@ -39,6 +39,12 @@ pub enum Kind {
     Internal,
     /// Nobody answered in time.
     NoAnswer,
+    /// It was fixed when it was made.
+    ImmutableField,
+    /// Nothing is changed while the cluster is archived.
+    Archived,
+    /// Too few servers are there to decide.
+    NoQuorum,
 }
 
 impl Kind {
@@ -61,6 +67,9 @@ impl Kind {
             Self::TooManyRequests => ("too-many-requests", 429, "Too many attempts"),
             Self::JetStream => ("jetstream", 400, "JetStream refused it"),
             Self::Internal => ("internal", 500, "The server could not do it"),
+            Self::ImmutableField => ("immutable-field", 409, "This cannot be changed"),
+            Self::Archived => ("archived", 423, "The cluster is archived"),
+            Self::NoQuorum => ("no-quorum", 503, "The cluster cannot decide"),
             Self::NoAnswer => ("no-answer", 504, "Nobody answered in time"),
         }
     }
@@ -149,11 +158,5 @@ impl Problem {
         }
         reply.body = body.to_string().into();
         reply
-    }
-}
-
-impl From<std::io::Error> for Problem {
-    fn from(e: std::io::Error) -> Self {
-        Self::new(Kind::Internal, format!("Nothing was changed, the disk refused: {e}"))
     }
 }

@@ -1,7 +1,8 @@
 //! Who asks: roles, and the sessions of browsers.
 //!
 //! A session lasts as long as it is used, at most [`LIFE`] without a request. Only the
-//! digests of its secrets are kept.
+//! digests of its secrets are kept. Servers exchange their sessions instead of agreeing on them, so
+//! that one can log in while there is no quorum. A session is bound to the password it began with.
 
 use crate::time::{SECOND, now};
 use parking_lot::Mutex;
@@ -43,7 +44,7 @@ impl Role {
 }
 
 /// Where somebody is known from.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     /// Made in the console.
     Console,
@@ -65,7 +66,7 @@ impl Source {
 }
 
 /// Somebody who is known.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Who {
     /// Name of the user or token.
     pub name: String,
@@ -77,14 +78,18 @@ pub struct Who {
     pub source: Source,
 }
 
+/// Random bytes; `None` where the system has no randomness at all.
+pub(crate) fn random<const N: usize>() -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    SystemRandom::new().fill(&mut bytes).ok().map(|()| bytes)
+}
+
 /// 256 random bits as text, for cookies and tokens.
 pub fn secret() -> String {
-    let mut bytes = [0; 32];
-    // It fails only where the system has no randomness at all; nobody may log in there.
-    if SystemRandom::new().fill(&mut bytes).is_err() {
+    let Some(bytes) = random::<32>() else {
         tracing::error!("no randomness for the admin console: nobody can log in");
         return String::new();
-    }
+    };
     data_encoding::BASE64URL_NOPAD.encode(&bytes)
 }
 
@@ -94,10 +99,17 @@ pub fn digest(secret: &str) -> Option<[u8; 32]> {
     digest.as_ref().try_into().ok().filter(|_| !secret.is_empty())
 }
 
-#[derive(Debug)]
-struct Session {
+/// A session, as servers tell each other.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Session {
+    /// Digest of its secret.
+    key: [u8; 32],
+    /// Digest of its secret with the hash of the password.
+    binding: Option<[u8; 32]>,
     user: String,
     used: i64,
+    /// It is remembered as ended, or another server would bring it back.
+    ended: bool,
 }
 
 /// The sessions there are.
@@ -105,41 +117,53 @@ struct Session {
 pub struct Sessions(Mutex<HashMap<[u8; 32], Session>>);
 
 impl Sessions {
-    /// Begins one; returns its secret.
-    pub fn begin(&self, user: &str) -> String {
-        let (secret, now) = (secret(), now());
+    /// Begins one for a user whose password has this hash; returns its secret.
+    pub fn begin(&self, user: &str, hash: &str) -> String {
+        let secret = secret();
         let Some(key) = digest(&secret) else { return secret };
-        let mut all = self.0.lock();
-        all.retain(|_, s| now - s.used < LIFE);
-        if all.len() >= MAX_SESSIONS
-            && let Some(oldest) = all.iter().min_by_key(|(_, s)| s.used).map(|(key, _)| *key)
-        {
-            all.remove(&oldest);
-        }
-        all.insert(key, Session { user: user.to_owned(), used: now });
+        let binding = digest(&format!("{secret}{hash}"));
+        self.merge(&[Session { key, binding, user: user.to_owned(), used: now(), ended: false }]);
         secret
     }
 
-    /// Whose session it is, and until when it lasts, ns.
-    pub fn find(&self, secret: &str) -> Option<(String, i64)> {
+    /// Takes in what another server knows; returns all there are then.
+    pub(crate) fn merge(&self, others: &[Session]) -> Vec<Session> {
+        let (mut all, now) = (self.0.lock(), now());
+        for other in others {
+            let own = all.entry(other.key).or_insert_with(|| other.clone());
+            (own.used, own.ended) = (own.used.max(other.used), own.ended || other.ended);
+        }
+        all.retain(|_, s| now.saturating_sub(s.used) < LIFE);
+        while all.len() > MAX_SESSIONS
+            && let Some(oldest) = all.values().min_by_key(|s| s.used).map(|s| s.key)
+        {
+            all.remove(&oldest);
+        }
+        all.values().cloned().collect()
+    }
+
+    /// Whose session it is, and until when it lasts, ns. `hash_of` tells the hash of a user's
+    /// password of today.
+    pub fn find(
+        &self,
+        secret: &str,
+        hash_of: impl Fn(&str) -> Option<String>,
+    ) -> Option<(String, i64)> {
         let (key, now) = (digest(secret)?, now());
         let mut all = self.0.lock();
-        let session = all.get_mut(&key).filter(|s| now - s.used < LIFE)?;
+        let session = all.get_mut(&key).filter(|s| !s.ended && now - s.used < LIFE)?;
+        if session.binding != digest(&format!("{secret}{}", hash_of(&session.user)?)) {
+            return None;
+        }
         session.used = now;
         Some((session.user.clone(), now + LIFE))
     }
 
-    /// Ends one.
-    pub fn end(&self, secret: &str) {
-        if let Some(key) = digest(secret) {
-            self.0.lock().remove(&key);
-        }
-    }
-
-    /// Ends those of a user, besides that of `except`.
-    pub fn end_all(&self, user: &str, except: &str) {
-        let except = digest(except);
-        self.0.lock().retain(|key, s| s.user != user || Some(*key) == except);
+    /// Ends one. False: there was none.
+    pub fn end(&self, secret: &str) -> bool {
+        let mut all = self.0.lock();
+        let session = digest(secret).and_then(|key| all.get_mut(&key));
+        session.is_some_and(|s| !std::mem::replace(&mut s.ended, true))
     }
 
     /// When a user was last seen, ns.
@@ -153,25 +177,29 @@ impl Sessions {
 mod tests {
     use super::*;
 
+    fn same(_: &str) -> Option<String> {
+        Some("hash".to_owned())
+    }
+
     #[test]
-    fn a_session_ends_for_whom_it_should() {
-        let sessions = Sessions::default();
-        let [a, b, c] = ["ann", "ann", "bob"].map(|user| sessions.begin(user));
-        assert_eq!(sessions.find(&a).unwrap().0, "ann");
-        assert!(sessions.find("").is_none() && sessions.find("guess").is_none());
-        sessions.end_all("ann", &b);
-        assert!(sessions.find(&a).is_none(), "her password changed elsewhere");
-        assert!(sessions.find(&b).is_some() && sessions.find(&c).is_some());
-        sessions.end(&c);
-        assert!(sessions.find(&c).is_none());
+    fn a_session_ends_on_all_servers() {
+        let (here, there) = (Sessions::default(), Sessions::default());
+        let [a, b] = ["ann", "bob"].map(|user| here.begin(user, "hash"));
+        let before = there.merge(&here.merge(&[]));
+        assert_eq!(there.find(&a, same).unwrap().0, "ann");
+        assert!(there.find("", same).is_none() && there.find("guess", same).is_none());
+        assert!(there.find(&a, |_| Some("new".into())).is_none(), "her password changed");
+        assert!(here.end(&b));
+        there.merge(&here.merge(&before));
+        assert!(here.find(&b, same).is_none() && there.find(&b, same).is_none());
     }
 
     #[test]
     fn many_sessions_do_not_add_up() {
         let sessions = Sessions::default();
-        let first = sessions.begin("ann");
-        (0..MAX_SESSIONS).for_each(|_| drop(sessions.begin("bob")));
-        assert!(sessions.find(&first).is_none());
+        let first = sessions.begin("ann", "hash");
+        (0..MAX_SESSIONS).for_each(|_| drop(sessions.begin("bob", "hash")));
+        assert!(sessions.find(&first, same).is_none());
         assert_eq!(sessions.0.lock().len(), MAX_SESSIONS);
     }
 }

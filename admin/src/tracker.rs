@@ -4,7 +4,7 @@
 //! out, and since when a consumer has not got on. Who asks within [`FRESH`] gets the last
 //! look, so that many open consoles cost as much as one.
 
-use crate::control::{ConsumerFacts, Control, StreamFacts};
+use crate::control::{ConsumerFacts, StreamFacts};
 use crate::history::{Columns, Ring};
 use crate::time::SECOND;
 use parking_lot::Mutex;
@@ -34,6 +34,8 @@ pub struct Snapshot {
     pub at: i64,
     /// The streams, by account and name.
     pub streams: Vec<StreamRow>,
+    /// Servers that did not answer.
+    pub partial: Vec<String>,
 }
 
 /// A stream with what changed.
@@ -125,7 +127,7 @@ struct Progress {
 
 #[derive(Debug)]
 struct Track {
-    mark: Mark,
+    mark: Option<Mark>,
     history: Option<Ring<{ STREAM_METRICS.len() }>>,
     consumers: HashMap<String, Progress>,
 }
@@ -148,16 +150,21 @@ pub struct Tracker {
 }
 
 impl Tracker {
-    /// All streams now, or a moment ago.
-    pub async fn look(&self, control: &dyn Control, now: i64) -> Arc<Snapshot> {
+    /// All streams now, or a moment ago. `all` gives them, and who did not answer.
+    pub async fn look(
+        &self,
+        all: impl Future<Output = (Vec<StreamFacts>, Vec<String>)>,
+        now: i64,
+    ) -> Arc<Snapshot> {
         let _one = self.looking.lock().await;
         {
-            let past = self.past.lock();
-            if !past.stale && now - past.last.at < FRESH {
+            let mut past = self.past.lock();
+            // What is changed during the look makes it stale again.
+            if !std::mem::take(&mut past.stale) && now - past.last.at < FRESH {
                 return past.last.clone();
             }
         }
-        let streams = control.streams().await;
+        let streams = all.await;
         self.past.lock().take(streams, now)
     }
 
@@ -186,14 +193,18 @@ impl Tracker {
 }
 
 impl Past {
-    fn take(&mut self, streams: Vec<StreamFacts>, now: i64) -> Arc<Snapshot> {
+    fn take(
+        &mut self,
+        (streams, partial): (Vec<StreamFacts>, Vec<String>),
+        now: i64,
+    ) -> Arc<Snapshot> {
         let mut before = std::mem::take(&mut self.streams);
         let histories = before.values().filter(|t| t.history.is_some()).count();
         let mut room = MAX_HISTORIES.saturating_sub(histories);
         let rows = streams.into_iter().map(|facts| {
             let name = (facts.account.clone(), facts.name.clone());
             let mut track = before.remove(&name).unwrap_or_else(|| Track {
-                mark: Mark::next(None, now, facts.last_seq, 0),
+                mark: None,
                 history: take_one(&mut room).then(|| Ring::new(STEP, ROWS)),
                 consumers: HashMap::new(),
             });
@@ -202,8 +213,7 @@ impl Past {
             row
         });
         let streams = rows.collect();
-        self.stale = false;
-        self.last = Arc::new(Snapshot { at: now, streams });
+        self.last = Arc::new(Snapshot { at: now, streams, partial });
         self.last.clone()
     }
 }
@@ -216,7 +226,12 @@ fn take_one(room: &mut usize) -> bool {
 
 impl Track {
     fn next(&mut self, facts: StreamFacts, now: i64) -> StreamRow {
-        self.mark = Mark::next(Some(&self.mark), now, facts.last_seq, 0);
+        if facts.leader.is_none() {
+            // Nobody told its numbers: they did not fall to 0.
+            return StreamRow { facts, in_msgs_per_s: None, paces: Vec::new() };
+        }
+        let mark = Mark::next(self.mark.as_ref(), now, facts.last_seq, 0);
+        self.mark = Some(mark);
         let mut before = std::mem::take(&mut self.consumers);
         let paces = facts.consumers.iter().map(|c| {
             let progress = Progress::next(before.remove(&c.name), c, now);
@@ -232,7 +247,7 @@ impl Track {
             pace
         });
         let paces = paces.collect();
-        let in_msgs_per_s = self.mark.rates.map(|r| r.0);
+        let in_msgs_per_s = mark.rates.map(|r| r.0);
         let row = StreamRow { facts, in_msgs_per_s, paces };
         if let Some(history) = &mut self.history {
             let f = &row.facts;
@@ -263,9 +278,13 @@ impl Progress {
 mod tests {
     use super::*;
 
-    fn stream(last_seq: u64, consumer: ConsumerFacts) -> Vec<StreamFacts> {
+    fn stream(last_seq: u64, consumer: ConsumerFacts) -> (Vec<StreamFacts>, Vec<String>) {
         let consumers = vec![ConsumerFacts { name: "c".into(), acks: true, ..consumer }];
-        vec![StreamFacts { name: "S".into(), last_seq, consumers, ..StreamFacts::default() }]
+        let (name, leader) = ("S".into(), Some("n1".into()));
+        (
+            vec![StreamFacts { name, leader, last_seq, consumers, ..StreamFacts::default() }],
+            Vec::new(),
+        )
     }
 
     #[test]

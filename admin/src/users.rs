@@ -1,15 +1,7 @@
-//! Who may use the console: users and API tokens made in it, in one small file beside the
-//! streams, and the users of the configuration.
-//!
-//! Without a place for the file they are gone with the process.
+//! Who may use the console: users and API tokens made in it, and users of the configuration.
 
-use crate::session::{Role, Source, Who, digest};
-use crate::time::now;
-use parking_lot::RwLock;
+use crate::session::{Role, digest};
 use serde::{Deserialize, Serialize};
-use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
 
 /// What a password costs to check: a tenth of a second.
 const COST: u32 = 11;
@@ -50,9 +42,6 @@ pub struct Token {
     pub created: i64,
     /// When it ends, ns; 0: never.
     pub expires: i64,
-    /// When it was last used, ns; not kept over a restart.
-    #[serde(skip)]
-    pub used: i64,
 }
 
 /// A user of the configuration.
@@ -64,88 +53,6 @@ pub struct ConfiguredUser {
     pub password: String,
     /// `viewer`, `operator` or `admin`.
     pub role: Role,
-}
-
-/// What is written to the file.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub struct Book {
-    /// Users.
-    pub users: Vec<User>,
-    /// API tokens.
-    pub tokens: Vec<Token>,
-}
-
-/// See the module documentation.
-#[derive(Debug, Default)]
-pub struct Users {
-    file: Option<PathBuf>,
-    book: RwLock<Book>,
-}
-
-impl Users {
-    /// Those that `file` has. One that cannot be read is put aside and named.
-    pub fn open(file: Option<PathBuf>) -> Self {
-        let read = file.as_deref().map(read).unwrap_or_default();
-        Self { file, book: RwLock::new(read) }
-    }
-
-    /// What there is.
-    pub fn book(&self) -> Book {
-        self.book.read().clone()
-    }
-
-    /// Whether nobody was made here yet.
-    pub fn is_empty(&self) -> bool {
-        self.book.read().users.is_empty()
-    }
-
-    /// Changes what there is, unless `f` or the disk refuses.
-    pub fn change<T, E: From<std::io::Error>>(
-        &self,
-        f: impl FnOnce(&mut Book) -> Result<T, E>,
-    ) -> Result<T, E> {
-        let mut book = self.book.write();
-        let mut new = book.clone();
-        let result = f(&mut new)?;
-        if let Some(file) = &self.file {
-            write(file, &new)?;
-        }
-        *book = new;
-        Ok(result)
-    }
-
-    /// The user of that name.
-    pub fn find(&self, name: &str) -> Option<Who> {
-        let book = self.book.read();
-        let user = book.users.iter().find(|u| u.name == name)?;
-        Some(Who {
-            name: user.name.clone(),
-            role: user.role,
-            may_read_payload: user.may_read_payload,
-            source: Source::Console,
-        })
-    }
-
-    /// The hash of a user's password.
-    pub fn hash_of(&self, name: &str) -> Option<String> {
-        let book = self.book.read();
-        book.users.iter().find(|u| u.name == name).map(|u| u.password.clone())
-    }
-
-    /// Who has this API token.
-    pub fn token(&self, secret: &str) -> Option<Who> {
-        let (digest, now) = (data_encoding::HEXLOWER.encode(&digest(secret)?), now());
-        let mut book = self.book.write();
-        let valid = |t: &&mut Token| t.digest == digest && (t.expires == 0 || t.expires > now);
-        let token = book.tokens.iter_mut().find(valid)?;
-        token.used = now;
-        Some(Who {
-            name: token.name.clone(),
-            role: token.role,
-            may_read_payload: token.role >= Role::Operator,
-            source: Source::Token,
-        })
-    }
 }
 
 /// A hash of `password`. Takes a tenth of a second.
@@ -163,44 +70,6 @@ pub fn verify(password: &str, hash: Option<&str>) -> bool {
         }
         hash => bcrypt::verify(password, hash.unwrap_or(NOBODY)).unwrap_or(false) && hash.is_some(),
     }
-}
-
-fn read(file: &Path) -> Book {
-    let text = match std::fs::read(file) {
-        Ok(text) => text,
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Book::default(),
-        Err(e) => {
-            tracing::error!("reading the console's users from {}: {e}", file.display());
-            return Book::default();
-        }
-    };
-    serde_json::from_slice(&text).unwrap_or_else(|e| {
-        let aside = file.with_extension(format!("damaged-{}", now() / crate::time::SECOND));
-        let kept = match std::fs::rename(file, &aside) {
-            Ok(()) => format!("it is kept as {}", aside.display()),
-            Err(e) => format!("it could not be put aside: {e}"),
-        };
-        let file = file.display();
-        tracing::error!(
-            "{file} does not name the console's users ({e}); {kept}. Set them up again"
-        );
-        Book::default()
-    })
-}
-
-/// Writes all of it or nothing.
-fn write(file: &Path, book: &Book) -> std::io::Result<()> {
-    let new = file.with_extension("new");
-    if let Some(directory) = file.parent() {
-        std::fs::create_dir_all(directory)?;
-    }
-    let mut out = std::fs::OpenOptions::new();
-    let mut out = out.create(true).write(true).truncate(true).mode(0o600).open(&new)?;
-    out.write_all(&serde_json::to_vec_pretty(book)?)?;
-    out.sync_all()?;
-    std::fs::rename(&new, file)?;
-    let directory = file.parent().map(std::fs::File::open).transpose()?;
-    directory.map_or(Ok(()), |d| d.sync_all())
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ impl PortsFile {
     /// Writes `<dir>/<program>_<pid>.ports`.
     pub fn write(dir: &str, program: &str, server: &Server) -> io::Result<PortsFile> {
         let path = Path::new(dir).join(format!("{program}_{}.ports", std::process::id()));
-        let listening = server.listening.get().cloned().unwrap_or_default();
+        let listening = server.listening();
         let url = |scheme: &str, addr: Option<SocketAddr>| -> Vec<String> {
             addr.map(|a| {
                 let host =

@@ -25,6 +25,7 @@ pub mod lame_duck;
 pub mod listener;
 pub mod load;
 pub mod log;
+pub mod managed;
 pub mod monitor;
 pub mod mqtt;
 pub mod operate;

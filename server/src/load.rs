@@ -42,6 +42,9 @@ pub(crate) fn load(cli: &CliOptions) -> Result<Option<Loaded>, String> {
         }
     };
     options.apply_cli(&cli.flags).map_err(|e| e.to_string())?;
+    if let Some(serve) = &cli.flags.serve {
+        crate::managed::node::configure(serve, &mut options)?;
+    }
     options.apply_defaults();
     operators::read(&mut options)?;
     gust_config::validate_start(&options).map_err(|e| e.to_string())?;

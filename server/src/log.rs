@@ -31,6 +31,8 @@ pub struct LogOptions {
     pub time: bool,
     /// UTC instead of local time.
     pub utc: bool,
+    /// Each line is a JSON object.
+    pub json: bool,
     /// `[DBG]` lines.
     pub debug: bool,
     /// `[TRC]` lines.
@@ -46,6 +48,7 @@ impl LogOptions {
             max_files: o.max_files.max(0) as usize,
             time: o.time,
             utc: o.time_utc,
+            json: o.json,
             debug: o.debug,
             trace: o.trace,
         }
@@ -154,14 +157,19 @@ impl Log {
         }
     }
 
-    fn line(&self, label: &str, text: &str) {
+    fn line(&self, label: &str, module: &str, text: &str) {
         let mut target = self.inner.target.lock();
         let mut line = String::with_capacity(text.len() + 64);
         let _ = write!(line, "[{}] ", self.inner.pid);
         if target.options.time {
             let _ = write!(line, "{} ", timestamp(target.options.utc));
         }
-        if target.colour {
+        if target.options.json {
+            let (ts, component) =
+                (jiff::Timestamp::now().to_string(), gust_admin::logs::component(module));
+            let fields = serde_json::json!({ "ts": ts, "level": label, "component": component, "pid": self.inner.pid, "msg": text });
+            line = format!("{fields}\n");
+        } else if target.colour {
             let colour = match label {
                 "INF" => 32,
                 "DBG" => 36,
@@ -193,7 +201,7 @@ impl Log {
 
     /// A `[FTL]` line; the caller then ends the process.
     pub fn fatal(&self, text: &str) {
-        self.line("FTL", text);
+        self.line("FTL", "", text);
     }
 }
 
@@ -268,7 +276,7 @@ impl<S: Subscriber> Layer<S> for NatsLayer {
             Level::TRACE => "TRC",
         };
         self.0.inner.lines.push(label, event.metadata().target(), &text.0);
-        self.0.line(label, &text.0);
+        self.0.line(label, event.metadata().target(), &text.0);
     }
 }
 

@@ -23,6 +23,22 @@ pub struct Listening {
     pub cluster: Option<SocketAddr>,
 }
 
+/// Where it listens now. On a managed node that changes.
+#[derive(Debug, Default)]
+pub struct Bound(arc_swap::ArcSwapOption<Listening>);
+
+impl Bound {
+    /// `None`: the server is still starting.
+    pub fn get(&self) -> Option<std::sync::Arc<Listening>> {
+        self.0.load_full()
+    }
+
+    /// It listens there from now on.
+    pub fn set(&self, listening: Listening) {
+        self.0.store(Some(listening.into()));
+    }
+}
+
 /// Addresses clients reach the server at, `host:port`: what is configured to be said, else
 /// where it listens.
 pub fn client_urls(options: &Options, listening: &Listening, websocket: bool) -> Vec<String> {

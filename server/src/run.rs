@@ -3,6 +3,7 @@
 use crate::listener::Door;
 use crate::load::{Loaded, load, plain_passwords, tell_inactive};
 use crate::log::{Log, LogOptions};
+use crate::managed::Applier;
 use crate::reachable::Listening;
 use crate::reload::{self, Reloader};
 use crate::server::{COMPATIBLE, Server};
@@ -99,13 +100,14 @@ fn serve(program: &str, cli: &CliOptions, loaded: Loaded, log: &Log) -> Result<E
     // Mirrors and sources ask for their consumers as soon as they run.
     system::services::start(&server);
     exchange::apply(&server, &server.rules.load_full());
+    let applier = Applier::new(&server, cli, runtime.handle())?;
     if let Some(recovered) = recovered {
         jetstream::hand_over(&server, recovered);
     }
     system::start_events(&server);
     jetstream::watch::start(&server);
     in_force::begin(&server, &runtime);
-    let ended = runtime.block_on(main_loop(program, &server, log));
+    let ended = runtime.block_on(main_loop(program, &server, &applier, log));
     let code = match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -157,6 +159,13 @@ pub(crate) fn start_shards(
     Ok(threads)
 }
 
+fn bind_clients(o: &Options) -> Result<Vec<std::net::TcpListener>, String> {
+    bind(&o.listen.host, o.listen.port).map_err(|e| {
+        let host = gust_config::url::without_login(&o.listen.host);
+        format!("Error listening on port: {host}:{}, {e}", o.listen.port)
+    })
+}
+
 /// Listens for HTTP or HTTPS on the monitor's host; not for port 0.
 fn bind_monitor(o: &Options, port: i64) -> Result<Vec<std::net::TcpListener>, String> {
     if port == 0 {
@@ -183,22 +192,26 @@ fn serve_monitor(
     monitor::serve(server, listeners, tls)
 }
 
-async fn main_loop(program: &str, server: &Arc<Server>, log: &Log) -> Result<(), String> {
+async fn main_loop(
+    program: &str,
+    server: &Arc<Server>,
+    applier: &Arc<Applier>,
+    log: &Log,
+) -> Result<(), String> {
     // Who sees that the server is ready may send one at once.
     let signals = signals::Signals::listen().map_err(|e| format!("listening for signals: {e}"))?;
     let o = server.options.load_full();
-    let clients = bind(&o.listen.host, o.listen.port).map_err(|e| {
-        let host = gust_config::url::without_login(&o.listen.host);
-        format!("Error listening on port: {host}:{}, {e}", o.listen.port)
-    })?;
-    let client_addr = shown(&clients).ok_or("the client listener has no address")?;
+    // A managed node lets clients in when its settings say so.
+    let is_managed = applier.node.is_some();
+    let clients = if is_managed { Vec::new() } else { bind_clients(&o)? };
+    let client_addr = shown(&clients);
     let monitor = bind_monitor(&o, o.http.port)?;
     let monitor_tls = bind_monitor(&o, o.http.tls_port)?;
     let mqtt = crate::mqtt::opening::bind(&o)?;
-    let websocket = websocket::bind(&o)?;
+    let websocket = if is_managed { Vec::new() } else { websocket::bind(&o)? };
     let routes = route::listen::bind(&o)?;
-    let _ = server.listening.set(Listening {
-        client: Some(client_addr),
+    server.listening.set(Listening {
+        client: client_addr,
         monitor: shown(&monitor),
         monitor_tls: shown(&monitor_tls),
         mqtt: shown(&mqtt),
@@ -221,8 +234,12 @@ async fn main_loop(program: &str, server: &Arc<Server>, log: &Log) -> Result<(),
     tokio::spawn(crate::allocator::release_when_idle());
     tokio::spawn(ocsp::refresh::run(server.tls.staples.clone(), server.stopped()));
     tokio::spawn(ocsp::cache_file::run(server.tls.statuses.clone(), server.stopped()));
-    admin::start(server, program, log.lines())?;
-    tracing::info!("Listening for client connections on {client_addr}");
+    admin::start(server, applier, program, log.lines())?;
+    match client_addr {
+        Some(address) => tracing::info!("Listening for client connections on {address}"),
+        None => applier.apply().await,
+    }
+    tokio::spawn(applier.clone().run());
     tracing::info!("Server is ready");
     if !o.ports_file_dir.is_empty() {
         match files::PortsFile::write(&o.ports_file_dir, program, server) {

@@ -72,7 +72,7 @@ pub struct Server {
     /// Where account tokens come from, in operator mode.
     pub resolver: std::sync::OnceLock<Arc<gust_trust::resolver::Resolver>>,
     /// Ports in use after listening.
-    pub listening: std::sync::OnceLock<Listening>,
+    pub listening: reachable::Bound,
     /// What features keep with it.
     pub extensions: Extensions,
     /// When statistics were last published because somebody asked, ns.
@@ -171,7 +171,7 @@ impl Server {
             routes,
             jetstream: crate::jetstream::slot::Slot::default(),
             resolver: std::sync::OnceLock::new(),
-            listening: std::sync::OnceLock::new(),
+            listening: reachable::Bound::default(),
             http_requests: parking_lot::Mutex::default(),
             extensions: Extensions::default(),
             statsz_asked: AtomicI64::new(0),
@@ -220,11 +220,17 @@ impl Server {
         self.routes.cluster().name.clone()
     }
 
+    /// Where it listens; nowhere while it starts.
+    pub fn listening(&self) -> Listening {
+        self.listening.get().map(Arc::unwrap_or_clone).unwrap_or_default()
+    }
+
     /// Where clients reach this server, see [`reachable::client_urls`].
     pub fn client_urls(&self, websocket: bool) -> Vec<String> {
         let listening = self.listening.get();
-        listening
-            .map_or_else(Vec::new, |at| reachable::client_urls(&self.options.load(), at, websocket))
+        listening.map_or_else(Vec::new, |at| {
+            reachable::client_urls(&self.options.load(), &at, websocket)
+        })
     }
 
     /// Eight characters that tell this server from others.

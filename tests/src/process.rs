@@ -145,12 +145,21 @@ impl Server {
         let mut cmd = Command::new("sh");
         cmd.args(["-c", "trap '' XFSZ; exec \"$0\" \"$@\""]);
         cmd.args(self.disk.iter().flat_map(SmallDisk::enter)).args(&self.before).arg(&self.binary);
+        // A managed node has a console, and no port for clients until it is enabled.
+        let is_managed = self.args.first().is_some_and(|word| word == "serve");
+        if is_managed {
+            cmd.args(["serve", "--admin_port", "-1", "--data"]).arg(&self.store);
+        }
         cmd.args(["-a", "127.0.0.1", "-p", "-1", "--ports_file_dir"]).arg(dir);
         if !self.config.as_deref().is_some_and(|text| text.contains("https_port")) {
             cmd.args(["-m", "-1"]);
         }
-        cmd.arg("-sd").arg(&self.store).arg("-l").arg(dir.join("log")).args(&self.args);
-        if self.config.as_ref().is_none_or(|text| !text.contains("admin {")) {
+        cmd.arg("-sd")
+            .arg(&self.store)
+            .arg("-l")
+            .arg(dir.join("log"))
+            .args(&self.args[usize::from(is_managed)..]);
+        if !is_managed && self.config.as_ref().is_none_or(|text| !text.contains("admin {")) {
             // One of many servers would get its port, and files of its own in the store.
             cmd.args(["--admin_port", "0"]);
         }
@@ -181,7 +190,7 @@ impl Server {
         };
         let doc: Value = serde_json::from_str(&text)?;
         let first = |key: &str| doc[key][0].as_str().map(ToOwned::to_owned);
-        self.url = first("nats").context("no client port in the ports file")?;
+        self.url = first("nats").unwrap_or_default();
         let monitor = first("monitoring").unwrap_or_default();
         let is_tls = monitor.starts_with("https");
         (self.monitor, self.monitor_tls) =

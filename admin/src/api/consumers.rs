@@ -1,7 +1,7 @@
 //! Consumers: lists, one with its diagnosis, and every change of one.
 
 use super::diagnosis::{diagnose, state};
-use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, said, token};
+use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, said, token, would};
 use super::list::List;
 use super::streams::tagged;
 use super::{Call, Outcome, done, json};
@@ -47,7 +47,9 @@ pub async fn list(call: Call) -> Outcome {
     }
     // The largest lag first, unless another order is wanted.
     rows.sort_by_key(|(_, c, _)| Reverse(c.pending));
-    let mut page = list.page_of(&rows, "-lag", |(row, c, pace)| describe(row, c, pace))?;
+    let mut page = list
+        .without(&snapshot.partial)
+        .page_of(&rows, "-lag", |(row, c, pace)| describe(row, c, pace))?;
     let mut counts = json!({ "all": total });
     FILTERS.iter().zip(counted).for_each(|(name, n)| counts[*name] = n.into());
     page.insert("counts".to_owned(), counts);
@@ -243,6 +245,14 @@ pub async fn resume(call: Call) -> Outcome {
 
 async fn set_pause(call: Call, body: Value, action: &'static str, said: &str) -> Outcome {
     let [account, stream, name] = names(&call)?;
+    if call.is_rehearsal() {
+        let c = read(&call, [account, stream, name]).await?;
+        return would(
+            "pause_until",
+            c["config"]["pause_until"].clone(),
+            body["pause_until"].clone(),
+        );
+    }
     ask(&call, account, &format!("CONSUMER.PAUSE.{stream}.{name}"), &body).await?;
     told(&call, action, said);
     Ok(tagged(200, &read(&call, [account, stream, name]).await?))
@@ -259,7 +269,16 @@ pub async fn reset(call: Call) -> Outcome {
     let [account, stream, name] = names(&call)?;
     let Reset { seq } = call.body()?;
     // A consumer that is not there gets no answer from JetStream.
-    read(&call, [account, stream, name]).await?;
+    let c = read(&call, [account, stream, name]).await?;
+    if call.is_rehearsal() {
+        let next =
+            |of: &str| c["info"][of]["stream_seq"].as_u64().unwrap_or_default().saturating_add(1);
+        return would(
+            "next_seq",
+            next("delivered").into(),
+            seq.unwrap_or(next("ack_floor")).into(),
+        );
+    }
     let body = seq.map_or(Value::Null, |seq| json!({ "seq": seq }));
     ask(&call, account, &format!("CONSUMER.RESET.{stream}.{name}"), &body).await?;
     told(&call, "reset", "Reset");
@@ -283,6 +302,9 @@ pub async fn skip(call: Call) -> Outcome {
         );
         return Err(Problem::missing(detail));
     };
+    if call.is_rehearsal() {
+        return would("unacknowledged", seq.into(), Value::Null);
+    }
     // What a worker would say that gives the message up.
     let subject =
         format!("$JS.ACK.{stream}.{name}.{}.{seq}.{}.{}.0", m.deliveries, m.delivery, m.stored_at);

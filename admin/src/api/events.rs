@@ -2,15 +2,18 @@
 
 use super::messages::message;
 use super::{Call, Outcome, metrics};
+use crate::cluster::Question;
 use crate::control::Message;
 use crate::http::{Reply, Response, header};
 use crate::logs::Wanted;
 use crate::plane::Plane;
 use crate::problem::Problem;
+use crate::query::Query;
 use bytes::Bytes;
 use hyper::header::HeaderName;
 use serde_json::{Value, json};
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -42,7 +45,7 @@ pub async fn events(call: Call) -> Outcome {
         false => None,
     };
     let last = call.request.header(&HeaderName::from_static("last-event-id")).parse().ok();
-    let logs = has("logs").then(|| call.plane.logs.news());
+    let logs = wants_logs(&call.plane, &query).then(|| call.plane.logs.news());
     let newest = logs.as_ref().map_or(0, |l| *l.borrow());
     let audit = has("audit").then(|| call.plane.audit.news());
     let noted = audit.as_ref().map_or(0, |a| *a.borrow());
@@ -52,6 +55,7 @@ pub async fn events(call: Call) -> Outcome {
     let listener = Listener {
         wanted: metrics::wanted(&query)?,
         with_pulse: has("pulse"),
+        others: (has("logs") || has("audit")).then(Seen::new),
         seen: last.filter(|id| *id <= newest).unwrap_or(newest),
         call,
         pulse,
@@ -67,6 +71,33 @@ pub async fn events(call: Call) -> Outcome {
     reply = reply
         .with(HeaderName::from_static("x-accel-buffering"), header::HeaderValue::from_static("no"));
     Ok(Response { reply, more: Some(rx) })
+}
+
+/// The last line and the last audit entry that were seen of each server.
+pub type Seen = BTreeMap<String, [u64; 2]>;
+/// The same of one server now, and the lines and entries up to there.
+type News = ([u64; 2], Vec<Value>, Vec<Value>);
+
+fn wants_logs(plane: &Plane, query: &Query) -> bool {
+    query.get("topics").contains("logs") && ["", &plane.name].contains(&query.get("node"))
+}
+
+/// What is new here for somebody who listens at another server with this query string.
+pub fn news(plane: &Plane, query: &str, seen: &Seen) -> News {
+    let query = Query::parse(query);
+    let mut upto = [*plane.logs.news().borrow(), *plane.audit.news().borrow()];
+    let [line, entry] = seen.get(&plane.name).copied().unwrap_or(upto);
+    let mut lines = Vec::new();
+    if wants_logs(plane, &query) {
+        // After a restart lines count from 1 again.
+        let after = if line > upto[0] { 0 } else { line };
+        let (new, last, dropped) =
+            plane.logs.since(&metrics::wanted(&query).unwrap_or_default(), after, 10 * LINES);
+        lines.extend((dropped > 0).then(|| json!({ "dropped": dropped })));
+        lines.extend(new.iter().map(crate::logs::Line::json));
+        upto[0] = last;
+    }
+    (upto, lines, plane.audit.since(entry))
 }
 
 /// A subscription that ends when it is dropped, and what comes of it.
@@ -86,6 +117,8 @@ struct Listener {
     call: Call,
     wanted: Wanted,
     with_pulse: bool,
+    /// `None`: nothing of other servers is wanted.
+    others: Option<Seen>,
     pulse: Interval,
     logs: Option<watch::Receiver<u64>>,
     seen: u64,
@@ -128,15 +161,17 @@ impl Listener {
                     if self.plane().who(&self.call.request).is_none() {
                         return;
                     }
+                    self.of_others(&mut out).await;
                     match self.with_pulse {
-                        true => event(&mut out, "pulse", &self.plane().pulse()),
+                        true => event(&mut out, "pulse", &self.plane().pulse().await),
                         // Whether the other side is still there shows when something is sent.
                         false => out.push_str(":\n\n"),
                     }
                 }
                 () = changed(&mut self.logs) => self.lines(&mut out),
                 () = changed(&mut self.audit) => {
-                    for entry in self.plane().audit.since(self.noted) {
+                    let own = (self.plane().name.clone(), self.plane().audit.since(self.noted));
+                    for entry in metrics::with_nodes([own]) {
                         self.noted = entry["id"].as_u64().unwrap_or(self.noted);
                         event(&mut out, "audit", &entry);
                     }
@@ -160,6 +195,22 @@ impl Listener {
         &self.call.plane
     }
 
+    /// Other servers are asked with each pulse.
+    async fn of_others(&mut self, out: &mut String) {
+        let Some(seen) = &mut self.others else { return };
+        let question = Question::News(self.call.request.query.clone(), seen.clone());
+        for (node, (upto, lines, entries)) in self.call.plane.ask_others::<News>(&question).await.0
+        {
+            for line in metrics::with_nodes([(node.clone(), lines)]) {
+                event(out, "log", &line);
+            }
+            for entry in metrics::with_nodes(self.audit.as_ref().map(|_| (node.clone(), entries))) {
+                event(out, "audit", &entry);
+            }
+            seen.insert(node, upto);
+        }
+    }
+
     fn lines(&mut self, out: &mut String) {
         loop {
             let (lines, upto, dropped) = self.plane().logs.since(&self.wanted, self.seen, LINES);
@@ -168,7 +219,9 @@ impl Listener {
             }
             for line in &lines {
                 out.push_str(&format!("id: {}\n", line.id));
-                event(out, "log", &line.json());
+                let mut line = line.json();
+                line["node"] = self.plane().name.as_str().into();
+                event(out, "log", &line);
             }
             self.seen = upto;
             if lines.len() < LINES {

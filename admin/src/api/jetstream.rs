@@ -1,7 +1,8 @@
 //! Requests to JetStream's own API, as clients send them: its rules are in one place.
 
-use super::Call;
+use super::{Call, Outcome};
 use crate::control::{Message, Unanswered};
+use crate::plane::Plane;
 use crate::problem::{Kind, Problem};
 use crate::session::digest;
 use serde_json::{Value, json};
@@ -11,14 +12,37 @@ const WAIT: u64 = 10_000;
 
 /// Asks `$JS.API.{what}` in an account; an error in the answer is a problem.
 pub async fn ask(call: &Call, account: &str, what: &str, body: &Value) -> Result<Value, Problem> {
+    request(&call.plane, account, what, body).await
+}
+
+/// The streams of an account, also those that nobody serves.
+pub fn stream_names(plane: &Plane, account: &str) -> Vec<String> {
+    plane
+        .control
+        .registered()
+        .into_iter()
+        .filter(|s| s.account == account)
+        .map(|s| s.name)
+        .collect()
+}
+
+/// [`ask`] without a request behind it.
+pub async fn request(
+    plane: &Plane,
+    account: &str,
+    what: &str,
+    body: &Value,
+) -> Result<Value, Problem> {
     let subject = format!("$JS.API.{what}");
     let payload = if body.is_null() { String::new() } else { body.to_string() };
     let message =
         Message { subject: subject.into(), payload: payload.into(), ..Message::default() };
-    let answer = call.plane.control.ask(account, message, WAIT).await;
+    let answer = plane.control.ask(account, message, WAIT).await;
     let answer = answer.map_err(|e| match e {
         Unanswered::NoAccount => missing_account(account),
-        Unanswered::NoResponders => Problem::new(Kind::Prerequisite, "JetStream is not on"),
+        Unanswered::NoResponders => {
+            Problem::new(Kind::Prerequisite, "JetStream is not on, or has no leader")
+        }
         Unanswered::TimedOut => Problem::new(Kind::NoAnswer, "JetStream did not answer in time"),
     })?;
     let answer: Value = serde_json::from_slice(&answer.payload)
@@ -107,6 +131,17 @@ pub fn differences(
     found
 }
 
+/// The same where nothing is destroyed.
+pub fn changed(from: &Value, to: &Value) -> Vec<Value> {
+    differences(from, to, &|_, _, _| false)
+}
+
+/// Answers the rehearsal of an action that changes one thing.
+pub fn would(path: &str, from: Value, to: Value) -> Outcome {
+    Review { changes: changed(&json!({ path: from }), &json!({ path: to })), ..Review::default() }
+        .answer()
+}
+
 /// Of something new only what was asked for: the rest are defaults.
 pub fn said(mut changes: Vec<Value>, goal: Goal, wanted: &Value) -> Vec<Value> {
     let first = |c: &Value| c["path"].as_str().and_then(|p| p.split('.').next()).map(str::to_owned);
@@ -169,6 +204,11 @@ pub struct Review {
 }
 
 impl Review {
+    /// The answer to the rehearsal.
+    pub fn answer(&self) -> Outcome {
+        Ok(super::json(200, &self.json()))
+    }
+
     /// As the API shows it.
     pub fn json(&self) -> Value {
         let errors = self

@@ -19,6 +19,7 @@ pub struct List {
     descending: bool,
     skip: usize,
     take: usize,
+    partial: Vec<String>,
 }
 
 impl List {
@@ -36,16 +37,37 @@ impl List {
             descending: sort.starts_with('-'),
             skip: cursor as usize,
             take: if limit == 0 { DEFAULT } else { limit } as usize,
+            partial: Vec::new(),
         })
     }
 
+    /// These servers did not answer.
+    pub fn without(self, partial: &[String]) -> Self {
+        Self { partial: partial.to_vec(), ..self }
+    }
+
     /// The page of `rows`, which come in the order that holds without `sort`.
-    pub fn page(&self, mut rows: Vec<Value>) -> Result<Map<String, Value>, Problem> {
+    pub fn page(&self, rows: Vec<Value>) -> Result<Map<String, Value>, Problem> {
+        self.page_of_some(rows, 0)
+    }
+
+    /// The same where `rows` are the [`List::head`]s of lists with `total` rows that match.
+    pub fn page_of_some(
+        &self,
+        rows: Vec<Value>,
+        total: usize,
+    ) -> Result<Map<String, Value>, Problem> {
+        let (rows, matching) = self.head(rows)?;
+        Ok(self.cut(rows.into_iter().skip(self.skip).collect(), total.max(matching)))
+    }
+
+    /// The rows up to the end of the page, and how many match.
+    pub fn head(&self, mut rows: Vec<Value>) -> Result<(Vec<Value>, usize), Problem> {
         if !self.text.is_empty() {
             rows.retain(|row| contains(row, &self.text));
         }
         if !self.sort.is_empty() {
-            if rows.first().is_some_and(|row| row.get(&self.sort).is_none()) {
+            if !rows.is_empty() && rows.iter().all(|row| row.get(&self.sort).is_none()) {
                 return Err(Problem::invalid(format!("{} is nothing to sort by", self.sort)));
             }
             rows.sort_by(|a, b| {
@@ -54,7 +76,8 @@ impl List {
             });
         }
         let total = rows.len();
-        Ok(self.cut(rows.into_iter().skip(self.skip).take(self.take).collect(), total))
+        rows.truncate(self.skip.saturating_add(self.take));
+        Ok((rows, total))
     }
 
     /// The same for long lists, which come in the order called `order`: if nothing else is
@@ -80,7 +103,7 @@ impl List {
         let next = (end < total).then(|| end.to_string());
         let page = json!({
             "items": items, "next_cursor": next, "total": total, "as_of": time::written(time::now()),
-            "partial": [],
+            "partial": self.partial,
         });
         match page {
             Value::Object(page) => page,

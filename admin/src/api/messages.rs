@@ -251,7 +251,12 @@ impl Outgoing {
             headers = format!("NATS/1.0\r\n{headers}\r\n");
         }
         let subject = self.subject.clone().into();
-        Ok(Message { subject, headers: headers.into(), payload: payload.into() })
+        Ok(Message {
+            subject,
+            headers: headers.into(),
+            payload: payload.into(),
+            ..Message::default()
+        })
     }
 }
 
@@ -309,7 +314,12 @@ mod tests {
 
     fn stored(payload: &str) -> Stored {
         let headers = "NATS/1.0\r\nKind: Big\r\n\r\n".into();
-        let message = Message { subject: "a".into(), headers, payload: payload.to_owned().into() };
+        let message = Message {
+            subject: "a".into(),
+            headers,
+            payload: payload.to_owned().into(),
+            ..Message::default()
+        };
         Stored { seq: 1, at: 1, message }
     }
 

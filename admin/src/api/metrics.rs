@@ -1,10 +1,13 @@
 //! Numbers over time, the log and the audit.
 
 use super::{Call, Outcome, json};
-use crate::history::{METRICS, RANGES};
+use crate::cluster::Question;
+use crate::history::{METRICS, RANGES, merged};
 use crate::logs::{COMPONENTS, Wanted};
+use crate::plane::Plane;
 use crate::problem::Problem;
 use crate::query::Query;
+use crate::spool;
 use crate::tracker::STREAM_METRICS;
 use serde_json::{Value, json};
 
@@ -31,7 +34,6 @@ pub async fn query(call: Call) -> Outcome {
     let range = RANGES.iter().find(|(id, _)| *id == range);
     let (_, seconds) =
         range.ok_or_else(|| Problem::invalid(format!("range is one of {}", names.join(", "))))?;
-    let node = call.plane.control.system()["server_name"].as_str().unwrap_or_default().to_owned();
     let known: Vec<&str> = match query.get("stream") {
         "" => METRICS.iter().map(|(id, ..)| *id).collect(),
         _ => STREAM_METRICS.to_vec(),
@@ -46,9 +48,16 @@ pub async fn query(call: Call) -> Outcome {
         None if !query.get("stream").is_empty() => {
             return Err(Problem::invalid("stream is ACCOUNT/NAME"));
         }
-        None => call.plane.history.lock().columns(*seconds, &columns),
+        None => {
+            let question =
+                Question::History(*seconds, ids.iter().map(ToString::to_string).collect());
+            let (all, partial) = call.plane.ask_all(question).await;
+            let mut answer = merged(&all, &ids);
+            answer["partial"] = partial.into();
+            return Ok(json(200, &answer));
+        }
     };
-    Ok(json(200, &found.json(&node, &ids)))
+    Ok(json(200, &found.json(&call.plane.name, &ids)))
 }
 
 /// Places of `ids` among those known; all without any.
@@ -60,7 +69,7 @@ fn columns(ids: &str, known: &[&str]) -> Result<Vec<usize>, Problem> {
         let unknown = || Problem::invalid(format!("{id} is none of {}", known.join(", ")));
         known.iter().position(|k| *k == id).ok_or_else(unknown)
     };
-    ids.split(',').map(find).collect()
+    ids.split(',').take(known.len()).map(find).collect()
 }
 
 /// Which lines of the log a query wants: of a level and all that are worse.
@@ -83,28 +92,74 @@ pub fn wanted(query: &Query) -> Result<Wanted, Problem> {
     Ok(Wanted { levels, component, text: query.get("q").to_lowercase() })
 }
 
+fn limit(query: &Query) -> Result<usize, Problem> {
+    match query.int("limit").map_err(Problem::invalid)? {
+        0 => Ok(LINES.0 as usize),
+        n if (1..=LINES.1).contains(&n) => Ok(n as usize),
+        _ => Err(Problem::invalid(format!("limit has to be between 1 and {}", LINES.1))),
+    }
+}
+
+/// The rows of servers in one list, each with its `node`.
+pub fn with_nodes(all: impl IntoIterator<Item = (String, Vec<Value>)>) -> Vec<Value> {
+    let mut out = Vec::new();
+    for (node, mut rows) in all {
+        rows.iter_mut().for_each(|row| super::extend(row, json!({ "node": node })));
+        out.append(&mut rows);
+    }
+    out
+}
+
 /// `GET /logs`
 pub async fn logs(call: Call) -> Outcome {
-    let query = call.query();
-    let limit = match query.int("limit").map_err(Problem::invalid)? {
-        0 => LINES.0,
-        n if (1..=LINES.1).contains(&n) => n,
-        _ => return Err(Problem::invalid(format!("limit has to be between 1 and {}", LINES.1))),
-    };
-    let before = match query.uint("before").map_err(Problem::invalid)? {
-        0 => u64::MAX,
-        id => id,
-    };
-    let lines = call.plane.logs.last(&wanted(&query)?, before, limit as usize);
-    let (_, _, dropped) = call.plane.logs.since(&Wanted::default(), 0, 1);
-    let items: Vec<Value> = lines.iter().map(crate::logs::Line::json).collect();
-    Ok(json(200, &json!({ "items": items, "dropped": dropped, "components": COMPONENTS })))
+    let own = own_logs(&call.plane, &call.request.query)?;
+    let (mut all, partial) =
+        call.plane.ask_others(&Question::Logs(call.request.query.clone())).await;
+    all.push((call.plane.name.clone(), own));
+    let dropped: u64 = all.iter().map(|(_, (_, dropped))| dropped).sum();
+    let mut items = with_nodes(all.into_iter().map(|(node, (lines, _))| (node, lines)));
+    items.sort_by_key(|line| line["t"].as_i64());
+    items.drain(..items.len().saturating_sub(limit(&call.query())?));
+    Ok(json(
+        200,
+        &json!({ "items": items, "dropped": dropped, "components": COMPONENTS, "partial": partial }),
+    ))
+}
+
+/// This server's lines for a query string, and how many it has dropped.
+pub fn own_logs(plane: &Plane, query: &str) -> Result<(Vec<Value>, u64), Problem> {
+    let query = Query::parse(query);
+    let (wanted, limit) = (wanted(&query)?, limit(&query)?);
+    let before = Some(query.uint("before").map_err(Problem::invalid)?)
+        .filter(|id| *id > 0)
+        .unwrap_or(u64::MAX);
+    let boot = query.int("boot").map_err(Problem::invalid)?;
+    if boot > 0 || boot.unsigned_abs() > spool::BOOTS {
+        return Err(Problem::invalid("boot is 0 for this start, -1 or -2 for those before"));
+    }
+    if !["", &plane.name].contains(&query.get("node")) {
+        return Ok((Vec::new(), 0));
+    }
+    if boot < 0 {
+        let read =
+            plane.terms.directory.as_ref().map(|d| spool::read(d, boot.unsigned_abs(), &wanted));
+        let mut lines = read.unwrap_or_default();
+        lines.retain(|line| line["id"].as_u64() < Some(before));
+        return Ok((lines.split_off(lines.len().saturating_sub(limit)), 0));
+    }
+    let (_, _, dropped) = plane.logs.since(&Wanted::default(), 0, 1);
+    Ok((
+        plane.logs.last(&wanted, before, limit).iter().map(crate::logs::Line::json).collect(),
+        dropped,
+    ))
 }
 
 /// `GET /audit`
 pub async fn audit(call: Call) -> Outcome {
-    let mut rows = call.plane.audit.since(0);
+    let (all, partial) = call.plane.ask_all(Question::Audit).await;
+    let mut rows = with_nodes(all);
+    rows.sort_by(|a, b| a["at"].as_str().cmp(&b["at"].as_str()));
     rows.reverse();
-    let page = super::list::List::new(&call.query())?.page(rows)?;
+    let page = super::list::List::new(&call.query())?.without(&partial).page(rows)?;
     Ok(json(200, &Value::Object(page)))
 }

@@ -61,6 +61,12 @@ fn operation(endpoint: &Endpoint) -> Value {
         in_query("dry_run", "boolean");
     }
     query(endpoint.name).iter().for_each(|(name, kind)| in_query(name, kind));
+    if endpoint.name.ends_with("put") || endpoint.name == "runtime::update" {
+        parameters
+            .push(json!({ "name": "If-Match", "in": "header", "schema": { "type": "string" } }));
+        parameters
+            .push(json!({ "name": "If-None-Match", "in": "header", "schema": { "enum": ["*"] } }));
+    }
     let problem = json!({ "$ref": "#/components/schemas/Problem" });
     let mut operation = json!({
         "operationId": endpoint.name,
@@ -78,7 +84,11 @@ fn operation(endpoint: &Endpoint) -> Value {
         Some(role) => operation["x-role"] = role.name().into(),
         None => operation["security"] = json!([]),
     }
-    if matches!(endpoint.method, "PUT" | "POST") {
+    if endpoint.name == "backup::upload" {
+        let schema = json!({ "type": "string", "format": "binary" });
+        operation["requestBody"] =
+            json!({ "content": { "application/octet-stream": { "schema": schema } } });
+    } else if matches!(endpoint.method, "PUT" | "POST") {
         let schema = schema(endpoint.name);
         operation["requestBody"] =
             json!({ "content": { "application/json": { "schema": schema } } });
@@ -95,7 +105,14 @@ fn schema(endpoint: &str) -> Value {
     let needed: Vec<&str> = fields.iter().filter(|(.., n)| *n).map(|(name, ..)| *name).collect();
     let mut properties = Map::new();
     for (name, kind, _) in fields {
-        properties.insert((*name).to_owned(), json!({ "type": kind }));
+        properties.insert(
+            (*name).to_owned(),
+            match *name {
+                "role" => json!({ "enum": ["viewer", "operator", "admin"] }),
+                "replicas" => json!({ "enum": [1, 3, 5] }),
+                _ => json!({ "type": kind }),
+            },
+        );
     }
     json!({
         "type": "object", "required": needed, "properties": properties,
@@ -140,9 +157,44 @@ fn body(endpoint: &str) -> Option<&'static [Field]> {
         "consumers::pause" => &[("until_at", "string", false), ("for_s", "integer", false)],
         "consumers::reset" => &[("seq", "integer", false)],
         "consumers::skip" => &[("seq", "integer", true)],
-        "streams::put" | "consumers::put" => return None,
-        _ => &[],
+        "streams::put" | "consumers::put" | "backup::restore" => return None,
+        _ => managed_body(endpoint),
     })
+}
+
+/// The same for accounts, credentials, settings and replicas.
+fn managed_body(endpoint: &str) -> &'static [Field] {
+    match endpoint {
+        "accounts::put" => &[
+            ("display_name", "string", false),
+            ("description", "string", false),
+            ("max_streams", "integer", false),
+            ("max_consumers", "integer", false),
+            ("max_storage", "integer", false),
+            ("max_memory", "integer", false),
+            ("max_connections", "integer", false),
+            ("max_subscriptions", "integer", false),
+            ("max_payload", "integer", false),
+            ("max_leafnodes", "integer", false),
+        ],
+        "credentials::put" => &[("template", "object", false), ("password", "string", false)],
+        "credentials::rotate" => &[("password", "string", false), ("overlap_s", "integer", false)],
+        "credentials::revoke" => &[("previous_only", "boolean", false)],
+        "runtime::enable" => &[
+            ("settings", "object", false),
+            ("username", "string", false),
+            ("password", "string", false),
+        ],
+        "runtime::update" => &[
+            ("replicas", "integer", false),
+            ("storage_gi", "integer", false),
+            ("storage_class", "string", false),
+            ("websocket", "boolean", false),
+            ("websocket_port", "integer", false),
+        ],
+        "nodes::remove_peer" => &[("peer", "string", true)],
+        _ => &[],
+    }
 }
 
 /// Parameters of a query: name and type.
@@ -150,11 +202,23 @@ fn query(endpoint: &str) -> Vec<(&'static str, &'static str)> {
     let own: &[(&str, &str)] = match endpoint {
         "streams::list" => &[("account", "string"), ("filter", "string"), ("kind", "string")],
         "consumers::list" => &[("account", "string"), ("stream", "string"), ("filter", "string")],
-        "server::connections" => &[("account", "string"), ("state", "string")],
+        "nodes::groups" => &[("filter", "string")],
+        "accounts::connection" => return vec![("user", "string")],
+        "connections::list" => {
+            &[("node", "string"), ("user", "string"), ("account", "string"), ("state", "string")]
+        }
         "streams::subjects" => &[("filter", "string")],
-        "server::nodes" | "accounts::list" | "people::users" | "people::tokens"
-        | "metrics::audit" => &[],
-        "streams::delete" | "consumers::delete" | "streams::purge" | "streams::seal" => {
+        "nodes::list" | "credentials::list" | "accounts::list" | "people::users"
+        | "people::tokens" | "metrics::audit" => &[],
+        "accounts::delete"
+        | "credentials::delete"
+        | "credentials::revoke"
+        | "nodes::remove"
+        | "runtime::disable"
+        | "streams::delete"
+        | "consumers::delete"
+        | "streams::purge"
+        | "streams::seal" => {
             return vec![("confirm", "string")];
         }
         "messages::browse" => {
@@ -164,11 +228,14 @@ fn query(endpoint: &str) -> Vec<(&'static str, &'static str)> {
         }
         "metrics::query" => return ["range", "ids", "stream"].map(|n| (n, "string")).to_vec(),
         "metrics::logs" => {
-            let text = ["level", "component", "q"].map(|name| (name, "string"));
-            return text.into_iter().chain([("limit", "integer"), ("before", "integer")]).collect();
+            let text = ["node", "level", "component", "q"].map(|name| (name, "string"));
+            return text
+                .into_iter()
+                .chain([("limit", "integer"), ("before", "integer"), ("boot", "integer")])
+                .collect();
         }
         "events::events" => {
-            let text = ["topics", "account", "subject", "level", "component", "q"];
+            let text = ["topics", "node", "account", "subject", "level", "component", "q"];
             return text.map(|name| (name, "string")).to_vec();
         }
         _ => return Vec::new(),

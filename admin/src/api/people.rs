@@ -1,13 +1,15 @@
 //! Users of the console and API tokens.
 
+use super::jetstream::changed;
 use super::list::List;
-use super::session::hashed;
+use super::session::{hashed, keep};
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
 use crate::problem::{Kind, Problem};
 use crate::session::{Role, digest, secret};
+use crate::state::State;
 use crate::time::{SECOND, now, written};
-use crate::users::{Book, MAX, Token, User, verify};
+use crate::users::{MAX, Token, User, verify};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -26,8 +28,8 @@ pub async fn users(call: Call) -> Outcome {
         .iter()
         .map(|u| row(&u.name, u.role, u.role >= Role::Operator, "config", 0))
         .collect();
-    let made = plane.users.book().users;
-    let made = made.iter().filter(|u| !configured.iter().any(|c| c.name == u.name));
+    let state = plane.store.state();
+    let made = state.users.iter().filter(|u| !configured.iter().any(|c| c.name == u.name));
     rows.extend(made.map(|u| row(&u.name, u.role, u.may_read_payload, "console", u.created)));
     Ok(json(200, &Value::Object(List::new(&call.query())?.page(rows)?)))
 }
@@ -50,9 +52,9 @@ fn not_configured(call: &Call, name: &str) -> Result<(), Problem> {
 }
 
 /// Somebody has to be able to make users.
-fn has_admin(call: &Call, book: &Book) -> Result<(), Problem> {
+fn has_admin(call: &Call, state: &State) -> Result<(), Problem> {
     let configured = call.plane.control.users();
-    let left = book.users.iter().any(|u| u.role == Role::Admin)
+    let left = state.users.iter().any(|u| u.role == Role::Admin)
         || configured.iter().any(|u| u.role == Role::Admin);
     let detail = "This is the last admin: make another one first";
     if left { Ok(()) } else { Err(Problem::new(Kind::Prerequisite, detail)) }
@@ -67,67 +69,80 @@ pub async fn put_user(call: Call) -> Outcome {
         Some(password) => Some(hashed(&call, &name, password).await?),
         None => None,
     };
-    let may_read = wanted.may_read_payload.unwrap_or(wanted.role >= Role::Operator);
-    let changes_password = password.is_some();
-    let is_new = call.plane.users.change(|book| {
-        let old = book.users.iter().position(|u| u.name == name);
-        match (old, password) {
-            (Some(at), password) => {
-                let user = &mut book.users[at];
-                (user.role, user.may_read_payload) = (wanted.role, may_read);
-                user.password = password.unwrap_or_else(|| user.password.clone());
+    let may_read = wanted.may_read_payload.unwrap_or(false) || wanted.role >= Role::Operator;
+    let before = call
+        .change(|state| {
+            let old = state.users.iter().position(|u| u.name == name);
+            let before = old.map(|at| rights(&state.users[at]));
+            match (old, password.clone()) {
+                (Some(at), password) => {
+                    let user = &mut state.users[at];
+                    (user.role, user.may_read_payload) = (wanted.role, may_read);
+                    user.password = password.unwrap_or_else(|| user.password.clone());
+                }
+                (None, None) => return Err(Problem::invalid("A new user needs a password")),
+                (None, Some(_)) if state.users.len() >= MAX => {
+                    return Err(Problem::invalid(format!("There can be {MAX} users")));
+                }
+                (None, Some(password)) => state.users.push(User {
+                    name: name.clone(),
+                    password,
+                    role: wanted.role,
+                    may_read_payload: may_read,
+                    created: now(),
+                }),
             }
-            (None, None) => return Err(Problem::invalid("A new user needs a password")),
-            (None, Some(_)) if book.users.len() >= MAX => {
-                return Err(Problem::invalid(format!("There can be {MAX} users")));
-            }
-            (None, Some(password)) => book.users.push(User {
-                name: name.clone(),
-                password,
-                role: wanted.role,
-                may_read_payload: may_read,
-                created: now(),
-            }),
-        }
-        has_admin(&call, book)?;
-        Ok(old.is_none())
-    })?;
-    if changes_password {
-        let own = call.plane.session(&call.request).to_owned();
-        call.plane.sessions.end_all(&name, &own);
+            has_admin(&call, state)?;
+            Ok(before)
+        })
+        .await?;
+    let (action, said, status) =
+        if before.is_none() { ("create", "Made", 201) } else { ("edit", "Changed", 200) };
+    let body = json!({ "name": name, "role": wanted.role, "may_read_payload": may_read });
+    let mut answer = json(status, &body);
+    if let Some(hash) = &password {
+        keep(&call, &name, hash, &mut answer).await;
     }
-    let said = if is_new { "Made" } else { "Changed" };
-    told(&call, if is_new { "create" } else { "edit" }, "user", &name, said);
-    let status = if is_new { 201 } else { 200 };
-    let body = json!({ "name": name, "role": wanted.role.name(), "may_read_payload": may_read });
-    Ok(json(status, &body))
+    call.finish(entry(action, "user", &name, said, [json!(before), body]), answer)
 }
 
-fn told(call: &Call, action: &'static str, what: &str, name: &str, said: &str) {
-    call.note(Entry {
+fn rights(user: &User) -> Value {
+    json!({ "name": user.name, "role": user.role, "may_read_payload": user.may_read_payload })
+}
+
+fn entry(
+    action: &'static str,
+    what: &str,
+    name: &str,
+    said: &str,
+    [from, to]: [Value; 2],
+) -> Entry {
+    Entry {
         action,
         object: format!("{what} {name}"),
         account: String::new(),
         text: format!("{said} {what} {name} of the console"),
-        changes: Vec::new(),
-    });
+        changes: changed(&from, &to),
+    }
 }
 
 /// `DELETE /users/{name}`
 pub async fn delete_user(call: Call) -> Outcome {
     let name = &call.params[0];
     not_configured(&call, name)?;
-    call.plane.users.change(|book| {
-        let before = book.users.len();
-        book.users.retain(|u| u.name != *name);
-        if book.users.len() == before {
+    call.change(|state| {
+        let before = state.users.len();
+        state.users.retain(|u| u.name != *name);
+        if state.users.len() == before {
             return Err(Problem::missing(format!("There is no user {name}")));
         }
-        has_admin(&call, book)
-    })?;
-    call.plane.sessions.end_all(name, "");
-    told(&call, "delete", "user", name, "Deleted");
-    Ok(done())
+        has_admin(&call, state)
+    })
+    .await?;
+    call.finish(
+        entry("delete", "user", name, "Deleted", [json!({ "name": name }), Value::Null]),
+        done(),
+    )
 }
 
 #[derive(Deserialize)]
@@ -150,28 +165,30 @@ pub async fn password(call: Call) -> Outcome {
         return Err(Problem::new(Kind::Forbidden, "The current password is another one"));
     }
     let hash = hashed(&call, &name, password).await?;
-    call.plane.users.change(|book| {
-        let user = book.users.iter_mut().find(|u| u.name == name);
-        user.ok_or_else(|| Problem::missing("An API token has no password"))?.password = hash;
+    call.change(|state| {
+        let user = state.users.iter_mut().find(|u| u.name == name);
+        user.ok_or_else(|| Problem::missing("An API token has no password"))?.password =
+            hash.clone();
         Ok::<_, Problem>(())
-    })?;
-    let own = call.plane.session(&call.request).to_owned();
-    call.plane.sessions.end_all(&name, &own);
-    told(&call, "edit", "user", &name, "Changed the password of");
-    Ok(done())
+    })
+    .await?;
+    let mut answer = done();
+    keep(&call, &name, &hash, &mut answer).await;
+    call.finish(entry("edit", "user", &name, "Changed the password of", Default::default()), answer)
 }
 
-fn shown(t: &Token) -> Value {
+fn shown(call: &Call, t: &Token) -> Value {
+    let used = call.plane.tokens_used.lock().get(&t.id).copied().unwrap_or_default();
     json!({
         "id": t.id, "name": t.name, "role": t.role.name(), "created_at": written(t.created),
-        "expires_at": written(t.expires), "last_used_at": written(t.used),
+        "expires_at": written(t.expires), "last_used_at": written(used),
         "created_by": t.created_by,
     })
 }
 
 /// `GET /tokens`
 pub async fn tokens(call: Call) -> Outcome {
-    let rows = call.plane.users.book().tokens.iter().map(shown).collect();
+    let rows = call.plane.store.state().tokens.iter().map(|t| shown(&call, t)).collect();
     Ok(json(200, &Value::Object(List::new(&call.query())?.page(rows)?)))
 }
 
@@ -201,32 +218,38 @@ pub async fn add_token(call: Call) -> Outcome {
         created_by: call.who.as_ref().map(|w| w.name.clone()).unwrap_or_default(),
         created: now(),
         expires: expires_in_s.map_or(0, |s| now() + i64::from(s) * SECOND),
-        used: 0,
     };
-    let mut body = shown(&token);
+    let mut body = shown(&call, &token);
     body["secret"] = format!("gust_{secret}").into();
     let name = token.name.clone();
-    call.plane.users.change(|book| {
+    call.change(|state| {
         // What has ended makes room.
-        book.tokens.retain(|t| t.expires == 0 || t.expires > now());
-        if book.tokens.len() >= MAX {
+        state.tokens.retain(|t| t.expires == 0 || t.expires > now());
+        if state.tokens.len() >= MAX {
             return Err(Problem::invalid(format!("There can be {MAX} tokens")));
         }
-        book.tokens.push(token);
+        state.tokens.push(token.clone());
         Ok(())
-    })?;
-    told(&call, "create", "token", &name, "Made");
-    Ok(json(201, &body))
+    })
+    .await?;
+    call.finish(
+        entry("create", "token", &name, "Made", [Value::Null, json!({ "role": role })]),
+        json(201, &body),
+    )
 }
 
 /// `DELETE /tokens/{id}`
 pub async fn delete_token(call: Call) -> Outcome {
     let id = &call.params[0];
-    let name = call.plane.users.change(|book| {
-        let at = book.tokens.iter().position(|t| t.id == *id);
-        let at = at.ok_or_else(|| Problem::missing(format!("There is no token {id}")))?;
-        Ok::<_, Problem>(book.tokens.remove(at).name)
-    })?;
-    told(&call, "delete", "token", &name, "Revoked");
-    Ok(done())
+    let name = call
+        .change(|state| {
+            let at = state.tokens.iter().position(|t| t.id == *id);
+            let at = at.ok_or_else(|| Problem::missing(format!("There is no token {id}")))?;
+            Ok::<_, Problem>(state.tokens.remove(at).name)
+        })
+        .await?;
+    call.finish(
+        entry("delete", "token", &name, "Revoked", [json!({ "name": name }), Value::Null]),
+        done(),
+    )
 }

@@ -1,11 +1,11 @@
 //! What the server is, how it is, and what needs a person.
 
 use super::diagnosis;
-use super::list::List;
 use super::streams::issues;
 use super::{Call, Outcome, json};
 use crate::audit::Entry;
-use crate::control::Signal;
+use crate::cluster::Question;
+use crate::control::{ConsumerFacts, Signal};
 use crate::http::header;
 use crate::problem::Problem;
 use crate::time::{now, written};
@@ -24,6 +24,7 @@ pub async fn system(call: Call) -> Outcome {
 pub fn describe(call: &Call) -> Value {
     let mut system = call.plane.control.system();
     system["plaintext"] = call.plane.terms.plaintext.into();
+    system["mode"] = if call.plane.is_managed() { "managed" } else { "config" }.into();
     // Who listens at all addresses can be reached at the one that led here.
     let host = call.request.header(&header::HOST);
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
@@ -47,7 +48,8 @@ pub fn describe(call: &Call) -> Value {
 pub async fn onboarding(call: Call) -> Outcome {
     let snapshot = call.look().await;
     let system = call.plane.control.system();
-    let runtime = system["jetstream"]["enabled"] == true;
+    let is_waiting = call.plane.is_managed() && !call.plane.store.state().runtime.is_serving();
+    let runtime = system["jetstream"]["enabled"] == true && !is_waiting;
     let streams = !snapshot.streams.is_empty();
     let consumers = snapshot.streams.iter().any(|row| !row.facts.consumers.is_empty());
     let why = system["jetstream"]["why_off"].as_str().unwrap_or_default();
@@ -62,8 +64,13 @@ pub async fn onboarding(call: Call) -> Outcome {
         let reason = (state != "done" && !reason.is_empty()).then_some(reason);
         json!({ "id": id, "state": state, "reason": reason })
     };
-    let off = format!("JetStream is off: {why}");
-    let first = if runtime { "" } else { "JetStream has to be on first" };
+    let (off, first) = match is_waiting {
+        true => (String::new(), "Opens when messaging is ready"),
+        false => (
+            format!("JetStream is off: {why}"),
+            if runtime { "" } else { "JetStream has to be on first" },
+        ),
+    };
     let stream = if streams { "" } else { "A consumer reads from a stream: make one first" };
     Ok(json(
         200,
@@ -80,8 +87,8 @@ pub async fn onboarding(call: Call) -> Outcome {
 
 /// `GET /health`
 pub async fn health(call: Call) -> Outcome {
-    let mut signals = call.plane.control.health().await;
     let snapshot = call.look().await;
+    let mut signals = signals(&call, &snapshot).await;
     signals.push(consumer_lag(&snapshot));
     let ok = signals.iter().all(|s| s.state != "bad");
     let signals: Vec<Value> = signals
@@ -103,8 +110,9 @@ fn consumer_lag(snapshot: &Snapshot) -> Signal {
     for row in &snapshot.streams {
         for (c, pace) in row.consumers() {
             consumers += 1;
-            if pace.stuck_since.is_some() {
-                let text = format!("{}: {}", c.name, diagnosis::state(c, pace).1);
+            let stuck = pace.stuck_since.map(|_| diagnosis::state(c, pace).1);
+            if let Some(why) = stuck.or_else(|| Some(over_thresholds(c).next()?.1)) {
+                let text = format!("{}: {why}", c.name);
                 items.push((row.facts.account.clone(), row.facts.name.clone(), text));
             }
         }
@@ -112,37 +120,85 @@ fn consumer_lag(snapshot: &Snapshot) -> Signal {
     let (state, text) = match (consumers, items.len()) {
         (0, _) => ("off", "no consumers".to_owned()),
         (_, 0) => ("ok", "none is stuck".to_owned()),
-        (_, n) => ("bad", format!("{n} stuck")),
+        (_, n) => ("bad", format!("{n} stuck or over a threshold")),
     };
-    Signal { id: "consumer_lag", state, text, items }
+    Signal { id: "consumer_lag".into(), state: state.into(), text, items }
 }
 
-/// `GET /nodes`
-pub async fn nodes(call: Call) -> Outcome {
-    let mut nodes = call.plane.control.nodes();
-    // This server comes first.
-    if let Some(own) = nodes.first_mut() {
-        let pulse = call.plane.pulse();
-        let system = call.plane.control.system();
-        for key in
-            ["cpu_pct", "memory", "connections", "in_msgs_per_s", "out_msgs_per_s", "storage"]
-        {
-            own[key] = pulse[key].clone();
+/// The signals of all servers: of each the worst, with its server named.
+async fn signals(call: &Call, snapshot: &Snapshot) -> Vec<Signal> {
+    let (told, partial) = call.plane.ask_all::<Vec<Signal>>(Question::Health).await;
+    let weight =
+        |s: &Signal| ["off", "ok", "warn", "bad"].iter().position(|state| *state == s.state);
+    let (mut all, several): (Vec<Signal>, _) = (Vec::new(), told.len() + partial.len() > 1);
+    for (node, signals) in told {
+        for mut signal in signals {
+            if several && weight(&signal) > Some(1) {
+                signal.text = format!("{node}: {}", signal.text);
+            }
+            match all.iter_mut().find(|known| known.id == signal.id) {
+                Some(known) if weight(known) < weight(&signal) => *known = signal,
+                Some(known) => known.items.append(&mut signal.items),
+                None => all.push(signal),
+            }
         }
-        own["max_storage"] = system["jetstream"]["max_storage"].clone();
     }
-    Ok(json(200, &Value::Object(List::new(&call.query())?.page(nodes)?)))
+    for signal in &mut all {
+        if signal.id == "process" && !partial.is_empty() {
+            (signal.state, signal.text) =
+                ("bad".into(), format!("no answer from {}", partial.join(", ")));
+        } else if signal.id == "stream_leaders" && signal.state == "ok" {
+            let lost = snapshot.streams.iter().map(|row| &row.facts).filter(|s| s.leader.is_none());
+            signal.items =
+                lost.map(|s| (s.account.clone(), s.name.clone(), s.fault.clone())).collect();
+            let streams = snapshot.streams.len();
+            signal.text = format!("{} of {streams}", streams - signal.items.len());
+            signal.state = if signal.items.is_empty() { "ok" } else { "bad" }.into();
+        }
+    }
+    all
+}
+
+/// The limits in a consumer's metadata that it has reached. `nats server check` reads the same.
+fn over_thresholds(c: &ConsumerFacts) -> impl Iterator<Item = (&str, String)> {
+    c.thresholds.iter().filter_map(|(key, limit)| {
+        let (n, what) = match key.as_str() {
+            "unprocessed-critical" => (c.pending, "messages are not delivered"),
+            "outstanding-ack-critical" => (c.ack_pending, "messages wait for their ack"),
+            "redelivery-critical" => (c.redelivered, "messages were delivered again"),
+            "waiting-critical" => (c.waiting, "pulls wait"),
+            _ => return None,
+        };
+        let text = || {
+            format!(
+                "{} {what}; its threshold is {}",
+                diagnosis::grouped(n),
+                diagnosis::grouped(*limit)
+            )
+        };
+        (*limit > 0 && n >= *limit).then(|| (key.as_str(), text()))
+    })
 }
 
 /// `GET /alerts`
 pub async fn alerts(call: Call) -> Outcome {
     let snapshot = call.look().await;
     let mut items = found(&snapshot);
-    for signal in call.plane.control.health().await {
+    for signal in signals(&call, &snapshot).await {
         if signal.state == "bad" && signal.id != "stream_leaders" {
             let text = signal.items.first().map_or(&signal.text, |(.., text)| text);
-            items.push(alert(signal.id, "bad", title(signal.id), text, ["", "", ""], 0));
+            items.push(alert(&signal.id, "bad", title(&signal.id), text, ["", "", ""], 0));
         }
+    }
+    if let Some(why) = call.plane.store.state().runtime.running().and_then(|o| o.error.as_ref()) {
+        items.push(alert(
+            "operation",
+            "bad",
+            "A change of the settings failed",
+            why,
+            ["", "", ""],
+            0,
+        ));
     }
     if call.plane.terms.plaintext {
         let text = "Whoever sees its traffic reads passwords. Add tls to the admin block.";
@@ -164,10 +220,16 @@ pub async fn alerts(call: Call) -> Outcome {
     Ok(json(200, &json!({ "items": items })))
 }
 
+/// `GET /alerts/rules.yaml`
+pub async fn rules(_call: Call) -> Outcome {
+    let rules = include_str!("../../../config/chart/gust/files/alerts.yaml");
+    Ok(crate::Reply::new(200, "application/yaml", rules).into())
+}
+
 /// What a health signal is about.
 fn title(id: &str) -> &'static str {
     match id {
-        "process" => "The server is slow to respond",
+        "process" => "A server does not respond",
         "client_port" => "Connections are not what they should be",
         "store_writable" => "JetStream does not store everything",
         _ => "Something is wrong",
@@ -198,6 +260,10 @@ fn found(snapshot: &Snapshot) -> Vec<Value> {
             items.push(alert(&id, level, stream, text, [account, stream, ""], 0));
         }
         for (c, pace) in row.consumers() {
+            for (key, text) in over_thresholds(c) {
+                let id = format!("{key}:{account}/{stream}/{}", c.name);
+                items.push(alert(&id, "bad", &c.name, &text, [account, stream, &c.name], 0));
+            }
             let Some(since) = pace.stuck_since else { continue };
             let id = format!("stuck:{account}/{stream}/{}", c.name);
             let text = format!(
@@ -230,73 +296,4 @@ pub async fn reload(call: Call) -> Outcome {
         });
     }
     Ok(json(200, &changes))
-}
-
-/// `GET /connections`
-pub async fn connections(call: Call) -> Outcome {
-    let query = call.query();
-    let (list, account) = (List::new(&query)?, query.get("account"));
-    let closed = match query.get("state") {
-        "" | "open" => false,
-        "closed" => true,
-        _ => return Err(Problem::invalid("state is open or closed")),
-    };
-    let control = &call.plane.control;
-    let mut rows = control.connections(closed);
-    let other = control.connections(!closed).len();
-    let (open, gone) = if closed { (other, rows.len()) } else { (rows.len(), other) };
-    if !closed {
-        let number = |row: &Value, key: &str| row[key].as_u64().unwrap_or_default();
-        let marks = rows
-            .iter()
-            .map(|row| (row["cid"].to_string(), number(row, "in_msgs"), number(row, "out_msgs")));
-        let rates = call.plane.connections.rates(marks, now());
-        for row in &mut rows {
-            let rate = rates.get(&row["cid"].to_string());
-            row["in_msgs_per_s"] = rate.map_or(Value::Null, |r| crate::history::short(r.0));
-            row["out_msgs_per_s"] = rate.map_or(Value::Null, |r| crate::history::short(r.1));
-        }
-    }
-    rows.retain(|row| account.is_empty() || row["account"] == account);
-    let mut page = list.page(rows)?;
-    page.insert("counts".to_owned(), json!({ "open": open, "closed": gone }));
-    Ok(json(200, &Value::Object(page)))
-}
-
-/// Finds the connection of a path among those of this server.
-fn connection_of(call: &Call) -> Result<Value, Problem> {
-    let (node, cid) = (&call.params[0], &call.params[1]);
-    let missing = || Problem::missing(format!("{node} has no connection {cid}"));
-    if call.plane.control.system()["server_name"] != node.as_str() {
-        return Err(missing());
-    }
-    let number: u64 = cid.parse().map_err(|_| missing())?;
-    let mut all = [false, true].into_iter().flat_map(|c| call.plane.control.connections(c));
-    all.find(|row| row["cid"].as_u64() == Some(number)).ok_or_else(missing)
-}
-
-/// `GET /connections/{node}/{cid}`
-pub async fn connection(call: Call) -> Outcome {
-    let mut row = connection_of(&call)?;
-    let cid = row["cid"].as_u64().unwrap_or_default();
-    row["subjects"] = call.plane.control.subjects(cid).into();
-    Ok(json(200, &row))
-}
-
-/// `POST /connections/{node}/{cid}/actions/kick`
-pub async fn kick(call: Call) -> Outcome {
-    let row = connection_of(&call)?;
-    let cid = row["cid"].as_u64().unwrap_or_default();
-    if !call.plane.control.kick(cid) {
-        return Err(Problem::missing(format!("Connection {cid} is closed already")));
-    }
-    let name = row["name"].as_str().filter(|n| !n.is_empty()).unwrap_or("without a name");
-    call.note(Entry {
-        action: "kick",
-        object: format!("connection {cid}"),
-        account: row["account"].as_str().unwrap_or_default().to_owned(),
-        text: format!("Closed connection {cid} ({name})"),
-        changes: Vec::new(),
-    });
-    Ok(super::done())
 }

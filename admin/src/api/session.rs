@@ -1,9 +1,10 @@
 //! Logging in and out, and the first user.
 
 use super::{Call, Outcome, done, json};
+use crate::cluster::Question;
 use crate::http::{Response, header};
 use crate::problem::{Kind, Problem};
-use crate::session::{Role, Who};
+use crate::session::{Role, Source, Who, digest};
 use crate::time::{self, now};
 use crate::users::{self, User};
 use hyper::header::HeaderValue;
@@ -23,7 +24,7 @@ fn describe(call: &Call, who: Option<&Who>, secret: &str, status: u16) -> Respon
         None if plane.setup().is_some() => "setup",
         None => "login",
     };
-    let expires = plane.sessions.find(secret).map_or(0, |(_, at)| at);
+    let expires = plane.sessions.find(secret, |user| plane.hash_of(user)).map_or(0, |(_, at)| at);
     let system = plane.control.system();
     let user = who.map(|who| {
         json!({
@@ -70,6 +71,7 @@ pub async fn log_in(call: Call) -> Outcome {
         wait => return Err(refuse(wait)),
     }
     let hash = plane.hash_of(&username);
+    let checked = hash.clone().unwrap_or_default();
     let matching = tokio::task::spawn_blocking(move || users::verify(&password, hash.as_deref()));
     let matches = matching.await.unwrap_or(false);
     drop(turn);
@@ -79,17 +81,33 @@ pub async fn log_in(call: Call) -> Outcome {
         return Err(Problem::new(Kind::Unauthenticated, "Name or password is wrong"));
     };
     plane.attempts.succeeded(&keys);
-    Ok(begin(&call, &who, 200))
+    Ok(begin(&call, &who, &checked, 200).await)
 }
 
 /// Answers with a new session: one that was there before is worth nothing.
-fn begin(call: &Call, who: &Who, status: u16) -> Response {
-    let plane = &call.plane;
-    plane.sessions.end(plane.session(&call.request));
-    let secret = plane.sessions.begin(&who.name);
+async fn begin(call: &Call, who: &Who, hash: &str, status: u16) -> Response {
+    let secret = replace(call, &who.name, hash).await;
     let mut response = describe(call, Some(who), &secret, status);
     set_cookie(call, &mut response, &secret, "");
     response
+}
+
+async fn replace(call: &Call, user: &str, hash: &str) -> String {
+    let plane = &call.plane;
+    plane.sessions.end(plane.session(&call.request));
+    let secret = plane.sessions.begin(user, hash);
+    plane.share_sessions().await;
+    secret
+}
+
+/// The password of `user` has this hash now, which ends their sessions. If they changed it
+/// themselves, they get a new one.
+pub async fn keep(call: &Call, user: &str, hash: &str, response: &mut Response) {
+    let is_own =
+        call.who.as_ref().is_some_and(|who| who.name == user && who.source == Source::Console);
+    if is_own && !call.is_rehearsal() {
+        set_cookie(call, response, &replace(call, user, hash).await, "");
+    }
 }
 
 fn set_cookie(call: &Call, response: &mut Response, secret: &str, more: &str) {
@@ -103,7 +121,9 @@ fn set_cookie(call: &Call, response: &mut Response, secret: &str, more: &str) {
 
 /// `DELETE /session`
 pub async fn log_out(call: Call) -> Outcome {
-    call.plane.sessions.end(call.plane.session(&call.request));
+    if call.plane.sessions.end(call.plane.session(&call.request)) {
+        call.plane.share_sessions().await;
+    }
     let mut response = done();
     set_cookie(&call, &mut response, "", "; Max-Age=0");
     Ok(response)
@@ -121,12 +141,13 @@ struct SetUp {
 pub async fn set_up(call: Call) -> Outcome {
     let SetUp { token, username, password } = call.body()?;
     let plane = call.plane.clone();
-    let Some(wanted) = plane.setup() else {
+    if plane.setup().is_none() {
         let detail = "There is a user already: log in";
         return Err(Problem::new(Kind::Prerequisite, detail));
-    };
+    }
     // 256 random bits are not guessed, and digests take the same time to compare.
-    if crate::session::digest(&token) != crate::session::digest(&wanted) {
+    let asked = Question::Setup(digest(&token).unwrap_or_default());
+    if !plane.ask_all::<bool>(asked).await.0.iter().any(|(_, is_its)| *is_its) {
         let detail = "This is not the token of this start; the newest is in the server's log";
         return Err(Problem::new(Kind::Forbidden, detail));
     }
@@ -139,17 +160,18 @@ pub async fn set_up(call: Call) -> Outcome {
         may_read_payload: true,
         created,
     };
-    plane.users.change(|book| {
-        if !book.users.is_empty() {
-            return Err(Problem::new(Kind::Prerequisite, "There is a user already: log in"));
-        }
-        book.users.push(user);
-        Ok(())
-    })?;
-    plane.is_set_up();
+    plane
+        .change(|state| {
+            if !state.users.is_empty() {
+                return Err(Problem::new(Kind::Prerequisite, "There is a user already: log in"));
+            }
+            state.users.push(user.clone());
+            Ok(())
+        })
+        .await?;
     tracing::info!("The console has its first user, {username:?}");
     let who = plane.user(&username).ok_or_else(|| Problem::missing("The user is gone"))?;
-    Ok(begin(&call, &who, 201))
+    Ok(begin(&call, &who, &user.password, 201).await)
 }
 
 /// The hash of a new password, if name and password will do.

@@ -1,10 +1,11 @@
 //! Streams: lists, one in full, and every change of one.
 
 use super::diagnosis::grouped;
-use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, said, token};
+use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, said, token, would};
 use super::list::List;
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
+use crate::control::REPLICAS_KEY;
 use crate::history::short;
 use crate::http::{Response, header};
 use crate::problem::Problem;
@@ -23,7 +24,7 @@ const SUBJECTS: usize = 100_000;
 const FILTERS: [(&str, fn(&StreamRow) -> bool); 4] = [
     ("attention", |row| issues(row).iter().any(|i| i["level"] != "info")),
     ("near_limit", |row| {
-        row.facts.max_bytes.is_some_and(|max| row.facts.bytes * 100 >= max * NEAR)
+        row.facts.max_bytes.is_some_and(|max| row.facts.bytes * 100 / max >= NEAR)
     }),
     ("no_consumers", |row| row.facts.consumers.is_empty()),
     ("one_replica", |row| row.facts.replicas == 1),
@@ -51,7 +52,7 @@ pub async fn list(call: Call) -> Outcome {
         })?),
     };
     let rows = rows.into_iter().filter(|row| filter.is_none_or(|(_, has)| has(row)));
-    let mut page = list.page(rows.map(describe).collect())?;
+    let mut page = list.without(&snapshot.partial).page(rows.map(describe).collect())?;
     page.insert("counts".to_owned(), counts);
     Ok(json(200, &Value::Object(page)))
 }
@@ -68,7 +69,8 @@ pub fn describe(row: &StreamRow) -> Value {
         "storage": s.storage,
         "retention": s.retention,
         "replicas": s.replicas,
-        "leader": Value::Null,
+        "leader": s.leader,
+        "peers": s.peers,
         "messages": s.messages,
         "bytes": s.bytes,
         "max_bytes": s.max_bytes,
@@ -99,6 +101,13 @@ pub fn issues(row: &StreamRow) -> Vec<Value> {
     if !s.fault.is_empty() {
         found.push(issue("bad", "fault", s.fault.clone()));
     }
+    if let Some(peer) = s.peers.iter().find(|peer| !peer.current && s.leader.is_some()) {
+        found.push(issue(
+            "warn",
+            "replica_behind",
+            format!("Its replica on {} is behind or away", peer.name),
+        ));
+    }
     let stuck = row.paces.iter().filter(|p| p.stuck_since.is_some()).count();
     if stuck > 0 {
         let text = if stuck == 1 {
@@ -108,7 +117,7 @@ pub fn issues(row: &StreamRow) -> Vec<Value> {
         };
         found.push(issue("warn", "consumer_stuck", text));
     }
-    if let Some(max) = s.max_bytes.filter(|max| s.bytes * 100 >= max * NEAR) {
+    if let Some(max) = s.max_bytes.filter(|max| s.bytes * 100 / max >= NEAR) {
         let level = if s.bytes * 100 >= max * 95 { "bad" } else { "warn" };
         let text = format!("{} % of its size limit", s.bytes * 100 / max);
         found.push(issue(level, "near_limit", text));
@@ -121,7 +130,7 @@ pub fn issues(row: &StreamRow) -> Vec<Value> {
 }
 
 /// What of a configuration is allowed and perhaps not meant.
-fn advice(config: &Value) -> Vec<Value> {
+fn advice(call: &Call, config: &Value) -> Vec<Value> {
     let limit = |key: &str| config[key].as_i64().is_some_and(|n| n > 0);
     let note = |code: &str, message: &str| json!({ "code": code, "message": message });
     let mut found = Vec::new();
@@ -145,6 +154,12 @@ fn advice(config: &Value) -> Vec<Value> {
             "The subject > catches every message of the account, also answers to requests.",
         ));
     }
+    if config["num_replicas"] == 1 && call.plane.control.nodes().len() >= 3 {
+        found.push(note(
+            "one_replica",
+            "With one replica it is unavailable whenever its node is, and lost with that disk.",
+        ));
+    }
     if config["storage"] == "memory" {
         found.push(note("memory", "Kept in memory: a restart of the server empties it."));
     }
@@ -152,12 +167,12 @@ fn advice(config: &Value) -> Vec<Value> {
 }
 
 /// Account and stream of a path.
-fn names(call: &Call) -> Result<(&str, &str), Problem> {
+pub fn names(call: &Call) -> Result<(&str, &str), Problem> {
     Ok((&call.params[0], token("stream", &call.params[1])?))
 }
 
 /// What JetStream says of a stream, as the API shows it.
-async fn read(call: &Call, account: &str, name: &str) -> Result<Value, Problem> {
+pub async fn read(call: &Call, account: &str, name: &str) -> Result<Value, Problem> {
     let info = ask(call, account, &format!("STREAM.INFO.{name}"), &Value::Null).await?;
     let snapshot = call.look().await;
     let row = snapshot.streams.iter().find(|r| r.facts.account == account && r.facts.name == name);
@@ -184,7 +199,7 @@ async fn read(call: &Call, account: &str, name: &str) -> Result<Value, Problem> 
         "consumers": info["state"]["consumer_count"],
         "largest_lag": row.and_then(StreamRow::lag),
         "issues": row.map(issues).unwrap_or_default(),
-        "advice": advice(&info["config"]),
+        "advice": advice(call, &info["config"]),
         "etag": tag,
     }))
 }
@@ -236,13 +251,14 @@ pub async fn put(call: Call) -> Outcome {
     let goal = goal(&call, before.as_ref().and_then(|b| b["etag"].as_str()))?;
     let old = before.as_ref().map_or(Value::Null, |b| b["config"].clone());
     let old = if goal == Goal::Create { json!({}) } else { old };
+    default_replicas(&call, &mut config);
     if call.is_rehearsal() {
         let checked = call.plane.control.check_stream(account, name, &config).await;
         let review = match checked {
             Err(error) => Review { error: Some(Problem::jetstream(&error)), ..Review::default() },
             Ok(new) => Review {
                 changes: said(differences(&old, &new, &takes_away), goal, &config),
-                warnings: advice(&new),
+                warnings: advice(&call, &new),
                 result: new,
                 ..Review::default()
             },
@@ -264,6 +280,27 @@ pub async fn put(call: Call) -> Outcome {
         changes: said(differences(&old, &made["config"], &takes_away), goal, &config),
     });
     Ok(tagged(status, &read(&call, account, name).await?))
+}
+
+/// In a managed cluster a file stream that names no number of replicas has the cluster's, also
+/// when that changes; until it names another one.
+fn default_replicas(call: &Call, config: &mut Value) {
+    let state = call.plane.store.state();
+    let Some(settings) = state.runtime.settings.as_ref().filter(|_| call.plane.is_managed()) else {
+        return;
+    };
+    if config["num_replicas"].is_null() || config["num_replicas"] == 0 {
+        config["num_replicas"] = settings.replicas.into();
+        if config["storage"] != "memory"
+            && matches!(config["metadata"], Value::Null | Value::Object(_))
+        {
+            config["metadata"][REPLICAS_KEY] = "default".into();
+        }
+    } else if config["num_replicas"] != settings.replicas
+        && let Some(Value::Object(metadata)) = config.get_mut("metadata")
+    {
+        metadata.remove(REPLICAS_KEY);
+    }
 }
 
 /// What goes with a stream.
@@ -354,7 +391,7 @@ fn of_numbers(stream: &Value, keep: Option<u64>, up_to: Option<u64>) -> u64 {
     let there = n("messages");
     match (keep, up_to) {
         (Some(keep), _) => there.saturating_sub(keep),
-        (None, Some(seq)) => there.min((seq + 1).saturating_sub(n("first_seq"))),
+        (None, Some(seq)) => there.min(seq.saturating_add(1).saturating_sub(n("first_seq"))),
         (None, None) => there,
     }
 }
@@ -424,6 +461,10 @@ pub async fn delete_message(call: Call) -> Outcome {
     let seq: u64 = call.params[2]
         .parse()
         .map_err(|_| Problem::invalid("The number of a message has only digits"))?;
+    if call.is_rehearsal() {
+        ask(&call, account, &format!("STREAM.MSG.GET.{name}"), &json!({ "seq": seq })).await?;
+        return would("message", seq.into(), Value::Null);
+    }
     let what = format!("STREAM.MSG.DELETE.{name}");
     ask(&call, account, &what, &json!({ "seq": seq })).await?;
     call.plane.tracker.forget();

@@ -61,6 +61,8 @@ pub struct Flags {
     pub cluster_advertise: Option<String>,
     pub no_advertise: Option<bool>,
     pub connect_retries: Option<i64>,
+    /// Those of `gust serve`; `None`: it is another command.
+    pub serve: Option<super::serve::Serve>,
 }
 
 /// Where the value of a flag goes.
@@ -120,6 +122,9 @@ impl Parsed {
             "cluster_advertise" => Text(&mut flags.cluster_advertise),
             "no_advertise" => Bool(&mut flags.no_advertise),
             "connect_retries" => Int(&mut flags.connect_retries),
+            "data" => Text(&mut flags.serve.as_mut()?.data),
+            "join" => Text(&mut flags.serve.as_mut()?.join),
+            "token" => Text(&mut flags.serve.as_mut()?.token),
             _ => return None,
         })
     }
@@ -127,7 +132,11 @@ impl Parsed {
 
 /// Reads flags until the first word that is none, or `--`.
 pub(crate) fn parse(args: &[String]) -> Result<Parsed, FlagError> {
-    let mut parsed = Parsed::default();
+    parse_into(Parsed::default(), args)
+}
+
+/// The same, on top of what is known already.
+pub(crate) fn parse_into(mut parsed: Parsed, args: &[String]) -> Result<Parsed, FlagError> {
     let mut args = args.iter();
     while let Some(arg) = args.as_slice().first() {
         if arg == "--" {

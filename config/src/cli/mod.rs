@@ -11,6 +11,7 @@ pub mod flags;
 mod health;
 pub mod import;
 pub mod redact;
+pub mod serve;
 mod store;
 pub mod usage;
 
@@ -147,6 +148,7 @@ where
     if let (Program::Gust, [command, rest @ ..]) = (program, args.as_slice()) {
         match command.as_str() {
             "import" => return import::parse(rest),
+            "serve" => return serve::parse(rest),
             "auth" => return explain::parse(rest),
             "cluster" | "doctor" | "node" => return cluster::parse(command, rest),
             "config" => return config_diff::parse(rest),

@@ -21,6 +21,9 @@ pub struct AdminOptions {
     pub allow_plaintext: bool,
     /// Users, besides those made in the console.
     pub users: Vec<AdminUser>,
+    /// Seals passwords of credentials so that they can be revealed; the same on all servers of a
+    /// cluster. Empty: a single server makes one, a cluster shows passwords once.
+    pub sealing_key: String,
 }
 
 /// A user of the console.
@@ -57,6 +60,12 @@ pub(crate) fn parse(node: &Node, report: &mut Report) -> Option<AdminOptions> {
             "host" | "net" => admin.listen.host = report.string(node).unwrap_or_default(),
             "tls" => admin.tls = tls::parse(node, TlsUse::Clients, report),
             "allow_plaintext" => admin.allow_plaintext = report.boolean(node).unwrap_or(false),
+            "sealing_key" => {
+                admin.sealing_key = report.string(node).unwrap_or_default();
+                if admin.sealing_key.len() < 32 {
+                    report.error(node, "sealing_key needs 32 random characters or more");
+                }
+            }
             "users" => admin.users = users(node, report),
             _ => report.unknown(key, node),
         }

@@ -178,6 +178,8 @@ pub struct LogOptions {
     pub time: bool,
     /// … in UTC.
     pub time_utc: bool,
+    /// `log_json`: each line is a JSON object.
+    pub json: bool,
     /// File, or empty.
     pub file: String,
     /// Bytes after which the file is rotated; 0: never.
@@ -201,6 +203,7 @@ impl Default for LogOptions {
             trace_headers: false,
             time: true,
             time_utc: false,
+            json: false,
             file: String::new(),
             size_limit: 0,
             max_files: 0,

@@ -213,6 +213,7 @@ impl Reader<'_> {
                 log.trace = log.trace_headers;
             }
             "logtime" => log.time = flag(node, report),
+            "log_json" => log.json = flag(node, report),
             "logtime_utc" => log.time_utc = flag(node, report),
             "logfile" | "log_file" => log.file = text(node, report),
             "logfile_size_limit" | "log_size_limit" => {

@@ -14,7 +14,9 @@ use std::sync::atomic::Ordering::Relaxed;
 /// All accounts by name; what one is made of if it is `detailed`.
 pub fn all(server: &Server, detailed: Option<&str>) -> Vec<AccountFacts> {
     let (rules, live) = (server.rules.load_full(), live_traffic(server));
-    let accounts = server.accounts.all();
+    let mut accounts = server.accounts.all();
+    // The state of an account that is gone stays.
+    accounts.retain(|a| rules.account(&a.name).is_some());
     let wanted = |a: &&std::sync::Arc<AccountState>| detailed.is_none_or(|name| a.name == name);
     let facts =
         |a: &std::sync::Arc<AccountState>| facts(server, &rules, &live, a, detailed.is_some());
@@ -52,6 +54,9 @@ fn facts(
         source: match rule {
             Some(rule) if rule.token.is_some() => "jwt",
             _ if [GLOBAL_ACCOUNT, SYSTEM_ACCOUNT].contains(&a.name.as_str()) => "built-in",
+            Some(_) if !server.is_system(a) && server.options.load().account(&a.name).is_none() => {
+                "managed"
+            }
             _ => "config",
         },
         is_system: server.is_system(a),
@@ -59,8 +64,6 @@ fn facts(
         subscriptions: a.interest.stats().subs,
         in_msgs: a.received.msgs.load(Relaxed) + in_msgs,
         out_msgs: a.sent.msgs.load(Relaxed) + out_msgs,
-        memory: a.jetstream.used.total(true) as u64,
-        storage: a.jetstream.used.total(false) as u64,
         jetstream: jetstream.is_some(),
         limits,
         details: detailed.then(|| details(server, a)),

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 const SLOW: Duration = Duration::from_millis(100);
 const STUCK: Duration = Duration::from_secs(2);
 
-/// What is well and what is not.
-pub async fn signals(server: &Arc<Server>) -> Vec<Signal> {
+/// What is well and what is not. `fault`: why clients are not let in as the console has set it.
+pub async fn signals(server: &Arc<Server>, fault: Option<String>) -> Vec<Signal> {
     let js = server.jetstream.get();
     let mut reasons = server.health.all();
     if let Some(js) = &js {
@@ -22,7 +22,7 @@ pub async fn signals(server: &Arc<Server>) -> Vec<Signal> {
     }
     vec![
         process(server).await,
-        client_port(server, &reasons),
+        client_port(server, &reasons, fault),
         monitoring(server),
         store(server, js.as_deref(), &reasons),
         streams(js.as_deref(), &reasons),
@@ -30,7 +30,7 @@ pub async fn signals(server: &Arc<Server>) -> Vec<Signal> {
 }
 
 fn signal(id: &'static str, state: &'static str, text: impl Into<String>) -> Signal {
-    Signal { id, state, text: text.into(), items: Vec::new() }
+    Signal { id: id.into(), state: state.into(), text: text.into(), items: Vec::new() }
 }
 
 /// Whether all shards answer, and how soon.
@@ -52,20 +52,25 @@ fn of_kind(id: &'static str, reasons: &[Reason], kind: Kind) -> Option<Signal> {
     let first = concerned.first()?;
     let item = |r: &&Reason| (r.account.clone(), r.stream.clone(), r.text.clone());
     let items = concerned.iter().map(item).collect();
-    Some(Signal { id, state: "bad", text: first.text.clone(), items })
+    Some(Signal { id: id.into(), state: "bad".into(), text: first.text.clone(), items })
 }
 
-fn client_port(server: &Server, reasons: &[Reason]) -> Signal {
+fn client_port(server: &Server, reasons: &[Reason], fault: Option<String>) -> Signal {
     let id = "client_port";
     if server.is_lame_duck() {
         return signal(id, "warn", "lets nobody in any more: the server is about to stop");
+    }
+    if let Some(fault) = fault {
+        return signal(id, "bad", fault);
+    } else if server.listening().client.is_none() {
+        return signal(id, "off", "messaging is not enabled");
     }
     of_kind(id, reasons, Kind::Connection)
         .unwrap_or_else(|| signal(id, "ok", format!("{} accepts clients", server.client_port())))
 }
 
 fn monitoring(server: &Server) -> Signal {
-    let listening = server.listening.get().cloned().unwrap_or_default();
+    let listening = server.listening();
     match listening.monitor.or(listening.monitor_tls) {
         Some(at) => signal("monitoring", "ok", format!("{} answers", at.port())),
         None => signal("monitoring", "off", "not turned on"),

@@ -58,7 +58,14 @@ pub async fn ask(
     }
     let answer = timeout(Duration::from_millis(wait_ms), rx.recv()).await;
     let answer = answer.ok().flatten().ok_or(Unanswered::TimedOut)?;
-    Ok(Message { subject: answer.subject, headers: answer.headers, payload: answer.payload })
+    if answer.payload.is_empty() && answer.headers.starts_with(b"NATS/1.0 503") {
+        return Err(Unanswered::NoResponders);
+    }
+    Ok(received(answer))
+}
+
+fn received(m: OwnedMessage) -> Message {
+    Message { subject: m.subject, reply: m.reply, headers: m.headers, payload: m.payload }
 }
 
 /// Has what is published to `subject` also go to `to`, until the result is dropped.
@@ -74,8 +81,7 @@ pub fn tail(
     let inbox = Inbox::open(&account, subject, server.next_sub_id(), tx);
     tokio::spawn(async move {
         while let Some(m) = rx.recv().await {
-            let m = Message { subject: m.subject, headers: m.headers, payload: m.payload };
-            if to.send(m).await.is_err() {
+            if to.send(received(m)).await.is_err() {
                 return;
             }
         }

@@ -1,9 +1,11 @@
 //! The admin plane beside the server: where it listens, and what it is told
 //! (contract/admin.md).
 
-use crate::jetstream::JetStream;
 use crate::jetstream::api::rehearse;
+use crate::managed::Applier;
+use crate::managed::accounts::InForce;
 use crate::server::Server;
+use bytes::Bytes;
 use gust_admin::control::{
     AccountFacts, Control, Later, Message, Page, Reading, Sample, Signal, StreamFacts, Unacked,
     Unanswered,
@@ -21,65 +23,95 @@ use serde_json::Value;
 use std::any::Any;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 mod accounts;
 mod connections;
 mod health;
+mod login;
 pub(crate) mod messages;
+mod peers;
 mod reading;
 mod settings;
 mod streams;
 mod system;
 
-/// Serves the console if it is wanted: by itself on this machine only, and not under the
-/// name of nats-server, which has none.
-pub fn start(server: &Arc<Server>, program: &str, logs: &Arc<Logs>) -> Result<(), String> {
+/// Serves the console if it is wanted. In a cluster a server without one still answers the
+/// consoles of the others.
+pub fn start(
+    server: &Arc<Server>,
+    applier: &Arc<Applier>,
+    program: &str,
+    logs: &Arc<Logs>,
+) -> Result<(), String> {
     let options = server.options.load();
     let o = &options.admin;
-    if !o.enabled.unwrap_or(program != "nats-server") {
+    // By itself on this machine only, and not under the name of nats-server, which has none.
+    let is_wanted = o.enabled.unwrap_or(program != "nats-server");
+    let listeners = if is_wanted { listen(o)? } else { Vec::new() };
+    let address = shown(&listeners);
+    if address.is_none() && !server.routes.is_on {
         logs.close();
         return Ok(());
     }
-    let (host, port) = (&o.listen.host, o.listen.port);
-    let listeners = match bind(host, port) {
-        Ok(listeners) => listeners,
-        Err(e) if o.enabled == Some(true) => {
-            return Err(format!("Can't listen to the admin port {host}:{port}: {e}"));
-        }
-        Err(e) => {
-            // Nobody asked for it, most likely another server of this machine has it.
-            tracing::info!("No console: {host}:{port}: {e}. Choose another port with --admin_port");
-            logs.close();
-            return Ok(());
-        }
+    let directory = applier.directory.clone().filter(|_| is_wanted);
+    let node = applier.node.as_ref().map(|(node, _)| node);
+    let join_token = node.map(|node| node.token.clone());
+    let key = Some(o.sealing_key.clone()).filter(|key| !key.is_empty()).or(join_token.clone());
+    let terms = Terms {
+        encrypted: o.tls.is_some(),
+        plaintext: o.tls.is_none() && address.is_some_and(|a| !a.ip().is_loopback()),
+        port: address.map_or(0, |a| a.port()),
+        sealing_key: key.or_else(|| own_key(directory.as_ref()?, !server.routes.is_on)),
+        directory,
+        join_token,
     };
-    let Some(address) = shown(&listeners) else { return Ok(()) };
-    let terms = terms(server, o, address);
-    let scheme = if terms.encrypted { "https" } else { "http" };
-    let here = match address.ip().is_unspecified() {
-        true => format!("localhost:{}", address.port()),
-        false => address.to_string(),
-    };
-    let plane = Plane::new(Arc::new(Plug(server.clone())), terms, logs.clone());
-    match plane.setup() {
-        Some(token) => {
-            tracing::info!("Set up the console at {scheme}://{here}/#setup={token}");
+    let control = Arc::new(Plug(server.clone(), applier.clone()));
+    let plane = Plane::new(control, applier.store.clone(), terms, logs.clone());
+    if let Some(address) = address {
+        let scheme = if o.tls.is_some() { "https" } else { "http" };
+        let here = match address.ip().is_unspecified() {
+            true => format!("localhost:{}", address.port()),
+            false => address.to_string(),
+        };
+        // A node that joins is about to get the users of the others.
+        match plane.setup().filter(|_| node.is_none_or(|node| node.join.is_none())) {
+            Some(token) => tracing::info!("Set up the console at {scheme}://{here}/#setup={token}"),
+            None => tracing::info!("Console at {scheme}://{here}/"),
         }
-        None => tracing::info!("Console at {scheme}://{here}/"),
     }
-    serve(server, listeners, plane)
+    serve(server, listeners, plane, is_wanted)
 }
 
-fn terms(server: &Server, o: &AdminOptions, address: std::net::SocketAddr) -> Terms {
-    let jetstream = server.jetstream.get();
-    let directory = |js: Arc<JetStream>| Path::new(&js.store_dir).join("meta");
-    Terms {
-        encrypted: o.tls.is_some(),
-        plaintext: o.tls.is_none() && !address.ip().is_loopback(),
-        port: address.port(),
-        directory: jetstream.map(directory),
-    }
+fn listen(o: &AdminOptions) -> Result<Vec<std::net::TcpListener>, String> {
+    let (host, port) = (&o.listen.host, o.listen.port);
+    bind(host, port).or_else(|e| {
+        if o.enabled == Some(true) {
+            return Err(format!("Can't listen to the admin port {host}:{port}: {e}. Choose another one with --admin_port"));
+        }
+        // Nobody asked for it, most likely another server of this machine has it.
+        tracing::info!("No console: {host}:{port}: {e}. Choose another port with --admin_port");
+        Ok(Vec::new())
+    })
+}
+
+/// The sealing key of a server that has none configured. In a cluster it makes none: the others
+/// would not have it.
+fn own_key(directory: &Path, may_make: bool) -> Option<String> {
+    let file = directory.join("console.key");
+    let key = match file.exists() {
+        true => std::fs::read_to_string(&file),
+        false if may_make => {
+            let key = gust_admin::session::secret();
+            gust_admin::store::write_private(&file, key.as_bytes()).map(|()| key)
+        }
+        false => return None,
+    };
+    let key = key.inspect_err(|e| {
+        tracing::error!("{}: {e}; passwords of credentials are shown once", file.display())
+    });
+    key.ok().filter(|key| key.len() >= 32)
 }
 
 /// Serves it on a thread of its own until the server stops: whatever is asked here, clients
@@ -88,6 +120,7 @@ fn serve(
     server: &Arc<Server>,
     listeners: Vec<std::net::TcpListener>,
     plane: Arc<Plane>,
+    keeps_history: bool,
 ) -> Result<(), String> {
     let stopped = server.stopped();
     let tls: Option<TlsSource> = plane.terms.encrypted.then(|| {
@@ -102,6 +135,7 @@ fn serve(
         .enable_all()
         .build()
         .map_err(|e| format!("starting the console's runtime: {e}"))?;
+    let peers = peers::listen(server.clone(), plane.clone());
     let run = move || {
         runtime.block_on(async {
             for listener in listeners {
@@ -112,7 +146,8 @@ fn serve(
             }
             tokio::select! {
                 () = stopped => {}
-                () = plane.run() => {}
+                () = peers => {}
+                () = plane.run(), if keeps_history => {}
             }
         });
     };
@@ -122,12 +157,12 @@ fn serve(
 
 /// A document, or JetStream's error, as its API writes them.
 fn told<T: serde::Serialize>(result: Result<T, ApiError>) -> Result<Value, Value> {
-    let read = |text: bytes::Bytes| serde_json::from_slice(&text).unwrap_or_default();
+    let read = |text: Bytes| serde_json::from_slice(&text).unwrap_or_default();
     result.map(|r| read(json::to_bytes(&r))).map_err(|e| read(json::to_bytes(&e)))
 }
 
 /// The server as the admin plane sees it.
-struct Plug(Arc<Server>);
+struct Plug(Arc<Server>, Arc<Applier>);
 
 impl Control for Plug {
     fn system(&self) -> Value {
@@ -145,6 +180,42 @@ impl Control for Plug {
 
     fn sample(&self) -> Sample {
         system::sample(&self.0)
+    }
+
+    fn ask_peer<'a>(
+        &'a self,
+        node: &'a str,
+        question: Bytes,
+        wait: Duration,
+    ) -> Later<'a, Option<Bytes>> {
+        Box::pin(peers::ask(&self.0, node, question, wait))
+    }
+
+    fn apply(&self) -> Later<'_, ()> {
+        Box::pin(self.1.apply())
+    }
+
+    fn has_user(&self, name: &str) -> bool {
+        let o = self.0.options.load();
+        let singles =
+            [&o.authorization.user, &o.websocket.authorization.user, &o.mqtt.authorization.user];
+        o.users().map(|u| &u.user).chain(singles).any(|user| user == name)
+    }
+
+    fn logins(&self) -> Vec<(u64, i64, String)> {
+        let logins = self.0.extensions.get::<InForce>().logins.lock();
+        logins
+            .iter()
+            .map(|(id, (at, from))| (*id, *at, from.ip().to_canonical().to_string()))
+            .collect()
+    }
+
+    fn log_in<'a>(&'a self, user: &'a str, password: &'a str) -> Later<'a, std::io::Result<()>> {
+        Box::pin(login::log_in(&self.0, user, password))
+    }
+
+    fn registered(&self) -> Vec<StreamFacts> {
+        streams::registered(&self.0)
     }
 
     fn streams(&self) -> Later<'_, Vec<StreamFacts>> {
@@ -207,11 +278,13 @@ impl Control for Plug {
     }
 
     fn health(&self) -> Later<'_, Vec<Signal>> {
-        Box::pin(health::signals(&self.0))
+        let progress = self.1.progress.lock().clone();
+        Box::pin(health::signals(&self.0, progress.listen_fault.or(progress.accounts_fault)))
     }
 
     fn nodes(&self) -> Vec<Value> {
-        system::nodes(&self.0)
+        let progress = self.1.progress.lock().clone();
+        system::nodes(&self.0, &progress)
     }
 
     fn settings(&self) -> Later<'_, Value> {

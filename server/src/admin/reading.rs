@@ -62,8 +62,12 @@ fn page(m: &Member, r: &Reading) -> Result<Page, StoreError> {
             Ok(Some(found)) => found,
         };
         bytes += found.payload.len() + found.headers.len();
-        let message =
-            Message { subject: found.subject, headers: found.headers, payload: found.payload };
+        let message = Message {
+            subject: found.subject,
+            headers: found.headers,
+            payload: found.payload,
+            ..Message::default()
+        };
         page.messages.push(Stored { seq: found.seq, at: found.ts, message });
         match r.newest_first {
             true if found.seq <= state.first_seq => return Ok(page),

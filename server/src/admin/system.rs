@@ -1,9 +1,11 @@
 //! The server in numbers and words.
 
 use crate::clock::{self, rfc3339};
+use crate::managed::Progress;
 use crate::monitor::usage;
+use crate::reachable;
 use crate::server::{COMPATIBLE, Server};
-use gust_account::ConnectionKind;
+use gust_account::{AuthDecision, ConnectionKind, Login};
 use gust_admin::control::Sample;
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 /// What the server is.
 pub fn describe(server: &Server) -> Value {
     let o = server.options.load();
-    let listening = server.listening.get().cloned().unwrap_or_default();
+    let listening = server.listening();
     let monitoring = listening.monitor.map(|at| format!("http://{at}"));
     let js = server.jetstream.get();
     let why_off = match () {
@@ -30,10 +32,12 @@ pub fn describe(server: &Server) -> Value {
         }),
         None => json!({ "enabled": false, "why_off": why_off }),
     };
+    let callout = o.authorization.auth_callout.as_ref().map(|_| "an auth callout");
+    let anonymous =
+        matches!(server.rules.load().authenticate(&Login::default()), AuthDecision::Accept(_));
     json!({
         "version": env!("CARGO_PKG_VERSION"),
         "compatible": COMPATIBLE,
-        "mode": "config",
         "server_name": server.name,
         "server_id": server.id,
         "cluster": server.cluster_name(),
@@ -44,6 +48,10 @@ pub fn describe(server: &Server) -> Value {
         "monitoring_url": monitoring,
         "auth_required": server.rules.load().auth_required(ConnectionKind::Standard),
         "tls_required": server.tls.clients().is_some() && !o.allow_non_tls,
+        "anonymous": anonymous,
+        "logins_decided_by": o.is_operator_mode().then_some("an operator").or(callout),
+        "system_account": server.system_account().name,
+        "websocket_tls": server.tls.websocket().is_some(),
         "jetstream": jetstream,
     })
 }
@@ -62,9 +70,20 @@ pub fn urls(server: &Server, websocket: bool) -> Vec<String> {
 /// The counters of the moment.
 pub fn sample(server: &Server) -> Sample {
     let (s, usage) = (&server.stats, usage::now());
-    let js = server.jetstream.get();
-    let stored = js.map_or(0, |js| {
-        js.limits.memory.load(Relaxed).max(0) + js.limits.storage.load(Relaxed).max(0)
+    let of_jetstream = server.jetstream.get().map(|js| {
+        let (limits, lane, tally) = (&js.limits, &js.lane.state, *js.tally.lock());
+        let [publishes, acks] =
+            [tally.publishes, tally.acks].map(|h| (h.buckets.iter().sum(), h.sum));
+        let in_files = limits.storage.load(Relaxed).max(0);
+        Sample {
+            storage: (limits.memory.load(Relaxed).max(0) + in_files) as u64,
+            storage_pct: (in_files as f32 * 100.0 / limits.max_storage() as f32).max(0.0),
+            disk_free: limits.free(),
+            boots: js.identity.lock().boots,
+            redeliveries: tally.redeliveries,
+            timings: [publishes, acks, (lane.syncs.load(Relaxed), lane.sync_ns.load(Relaxed))],
+            ..Sample::default()
+        }
     });
     let accounts = server.accounts.all();
     Sample {
@@ -78,39 +97,72 @@ pub fn sample(server: &Server) -> Sample {
         in_bytes: s.in_bytes.load(Relaxed),
         out_bytes: s.out_bytes.load(Relaxed),
         slow_consumers: s.slow_consumers.load(Relaxed),
-        storage: stored as u64,
+        total_connections: s.total_connections.load(Relaxed),
+        max_connections: server.options.load().limits.max_connections.max(0) as u64,
         api_total: accounts.iter().map(|a| a.jetstream.api_total.load(Relaxed)).sum(),
         api_errors: accounts.iter().map(|a| a.jetstream.api_errors.load(Relaxed)).sum(),
+        ..of_jetstream.unwrap_or_default()
     }
 }
 
-/// The servers of the cluster, this one first.
-pub fn nodes(server: &Server) -> Vec<Value> {
+/// The servers of the cluster, this one first; also those that are recorded and not connected.
+pub fn nodes(server: &Server, progress: &Progress) -> Vec<Value> {
     let js = server.jetstream.get();
-    let cluster = js.as_ref().and_then(|js| Some((js.cluster.as_ref()?, &js.assets)));
-    // Who decides on streams.
-    let is_led_here = match cluster {
-        Some((_, assets)) => assets.leader() > 0 && assets.leader() == assets.replica(),
-        None => !server.routes.is_on,
+    let name_of = |replica| {
+        let js = js.as_ref()?;
+        js.cluster.as_ref()?.server(server, js, replica).map(|(name, _)| name)
     };
-    let leader = cluster.and_then(|(cluster, assets)| cluster.peer(assets.leader()));
-    let own = json!({
-        "name": server.name, "id": server.id, "is_self": true, "leader": is_led_here,
-        "state": if server.is_lame_duck() { "leaving" } else { "ok" },
-        "started_at": rfc3339(server.start), "version": env!("CARGO_PKG_VERSION"), "rtt_ms": 0,
-    });
-    let others = server.routes.peers().into_iter().map(|peer| {
-        let about = peer.about();
-        let rtt = peer.rtt.load(Relaxed);
+    let leader = js.as_ref().and_then(|js| name_of(js.assets.leader()));
+    let recorded = js.as_ref().map(|js| js.assets.servers()).unwrap_or_default();
+    let voters: Vec<String> = recorded.iter().map(|s| s.name.clone()).collect();
+    let row = |name: &String, state: &str| {
         json!({
-            "name": about.server_name, "id": about.server_id, "is_self": false,
-            "leader": leader.as_ref().is_some_and(|l| l.number == peer.number),
-            "state": if peer.is_up() { "ok" } else { "gone" },
-            "started_at": null, "version": null,
-            "cpu_pct": null, "memory": null, "connections": null, "in_msgs_per_s": null,
-            "out_msgs_per_s": null, "storage": null, "max_storage": null,
-            "rtt_ms": (rtt > 0).then(|| rtt as f64 / 1e6),
+            "name": name, "is_self": *name == server.name, "state": state, "votes": voters.contains(name),
+            "leader": leader.as_ref() == Some(name) || !server.routes.is_on,
         })
+    };
+    let mut own = row(&server.name, if server.is_lame_duck() { "leaving" } else { "ok" });
+    let store_fault =
+        js.as_ref().and_then(|js| js.unable()).map(|why| format!("{why}. Its log says what to do"));
+    for (key, value) in [
+        ("id", json!(server.id)),
+        ("address", json!(route_address(server))),
+        ("started_at", json!(rfc3339(server.start))),
+        ("version", json!(env!("CARGO_PKG_VERSION"))),
+        ("rtt_ms", json!(0)),
+        ("revision", json!(progress.revision)),
+        ("accounts_fault", json!(progress.accounts_fault)),
+        ("listen_fault", json!(progress.listen_fault)),
+        ("store_fault", json!(store_fault)),
+    ] {
+        own[key] = value;
+    }
+    let mut all = vec![own];
+    for peer in server.routes.peers().iter().filter(|peer| peer.is_up()) {
+        let (about, rtt) = (peer.about(), peer.rtt.load(Relaxed));
+        let mut other = row(&about.server_name, if about.ldm { "leaving" } else { "ok" });
+        other["id"] = json!(about.server_id);
+        other["rtt_ms"] = json!((rtt > 0).then(|| rtt as f64 / 1e6));
+        all.push(other);
+    }
+    for absent in recorded.iter().filter(|_| server.routes.is_on) {
+        if !all.iter().any(|known| known["name"] == absent.name) {
+            all.push(row(&absent.name, "gone"));
+        }
+    }
+    all
+}
+
+/// Where other servers reach this one.
+fn route_address(server: &Server) -> Option<String> {
+    let listening = server.listening();
+    let bound = listening.cluster?;
+    let advertised = gust_config::options::advertised(&server.options.load().cluster.advertise);
+    let (host, port) = advertised.filter(|(host, _)| !host.is_empty()).unwrap_or_else(|| {
+        let ip = Some(bound.ip())
+            .filter(|ip| !ip.is_unspecified())
+            .or(listening.interfaces.first().copied());
+        (ip.map_or("127.0.0.1".to_owned(), |ip| ip.to_string()), None)
     });
-    std::iter::once(own).chain(others).collect()
+    Some(reachable::address(&host, port.unwrap_or(bound.port())))
 }

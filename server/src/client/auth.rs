@@ -208,6 +208,10 @@ impl Session {
         let Some(account) = self.room_in(&identity) else {
             return Some(Stop::Close(self.no_room(&identity)));
         };
+        if let gust_account::Proof::Verifier(id) = identity.proof {
+            let in_force = self.shard.server.extensions.get::<crate::managed::accounts::InForce>();
+            in_force.logins.lock().insert(id, (clock::wall(), self.client.addr));
+        }
         // A second CONNECT drops all subscriptions (2.14).
         if self.account.is_some() && !self.subs.is_empty() {
             tokio::task::spawn_local(self.drop_subscriptions().run());

@@ -59,6 +59,12 @@ impl ServerLimits {
         self.max_storage.load(Relaxed)
     }
 
+    /// File streams may take so many bytes from now on.
+    pub fn set_max_storage(&self, bytes: i64) {
+        self.derived.store(false, Relaxed);
+        self.max_storage.store(bytes, Relaxed);
+    }
+
     /// A reload wrote other sizes; those that are derived stay as they are.
     pub fn grow(&self, options: &Options) {
         let js = &options.jetstream;

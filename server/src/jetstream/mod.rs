@@ -14,7 +14,7 @@ pub mod api;
 pub mod backlog;
 mod bindings;
 pub mod checkpoint;
-mod claims;
+pub(crate) mod claims;
 pub mod cluster;
 pub mod copy;
 mod elections;

@@ -112,7 +112,7 @@ fn listeners(server: &Server, o: &gust_config::Options, m: &mut Map<String, Valu
     let mut put = |k: &str, v: Value| {
         m.insert(k.to_owned(), v);
     };
-    let listening = server.listening.get().cloned().unwrap_or_default();
+    let listening = server.listening();
     put("http_host", listening.monitor.map_or(o.http.host.clone(), |a| a.ip().to_string()).into());
     put("http_port", listening.monitor.map_or(0, |a| a.port()).into());
     put("http_base_path", o.http.base_path.as_str().into());

@@ -8,10 +8,12 @@ use crate::clock;
 use crate::files::{self, PortsFile};
 use crate::load::{self, Loaded};
 use crate::log::{Log, LogOptions, PreparedLog};
+use crate::managed::accounts::InForce;
 use crate::server::{Reading, Server};
 use crate::tokens::in_force;
 use crate::{jetstream, tls};
 use gust_account::AccountSet;
+use gust_account::managed::Managed;
 use gust_account::operator::Built;
 use gust_config::cli::CliOptions;
 use gust_config::options::trust::Resolver;
@@ -65,6 +67,16 @@ pub fn prepare(server: &Server, reloader: Reloader) {
 pub fn keep_ports_file(server: &Server, file: Option<PortsFile>) {
     if let Some(reloader) = server.extensions.get::<OnceLock<Reloader>>().get() {
         *reloader.ports.lock() = file;
+    }
+}
+
+/// Writes the ports file anew, if there is one: a listener opened or closed.
+pub fn rewrite_ports_file(server: &Server) {
+    let Some(reloader) = server.extensions.get::<OnceLock<Reloader>>().get() else { return };
+    let (mut ports, dir) = (reloader.ports.lock(), &server.options.load().ports_file_dir);
+    if ports.take().is_some() {
+        let written = PortsFile::write(dir, &reloader.program, server);
+        *ports = written.inspect_err(|e| tracing::error!("writing ports file to {dir}: {e}")).ok();
     }
 }
 
@@ -173,7 +185,24 @@ fn rules(server: &Server, options: &Options) -> Result<Built, String> {
         Some(_) => Some(&**before),
     };
     let now = clock::wall() / 1_000_000_000;
-    AccountSet::build(options, found, now, jiff::tz::TimeZone::system()).map_err(|e| e.to_string())
+    let built = AccountSet::build(options, found, now, jiff::tz::TimeZone::system());
+    let built = built.map_err(|e| e.to_string())?;
+    let rules = built.rules.with_managed(&server.extensions.get::<InForce>().managed.load());
+    Ok(Built { rules: rules.map_err(|e| e.to_string())?, ..built })
+}
+
+/// Puts these accounts and users of the console in force beside those of the configuration, which
+/// is not read again. Waits for a reload that is under way.
+pub fn set_managed(server: &Arc<Server>, managed: Managed) -> Result<(), String> {
+    let _one = server.extensions.get::<OnceLock<Reloader>>().get().map(|r| r.busy.lock());
+    let (in_force, options) = (&server.extensions.get::<InForce>().managed, server.options.load());
+    if **in_force.load() == managed || options.is_operator_mode() {
+        return Ok(());
+    }
+    let before = in_force.swap(Arc::new(managed));
+    let built = rules(server, &options).inspect_err(|_| in_force.store(before))?;
+    crate::rules::install(server, built.rules);
+    Ok(())
 }
 
 /// A configuration of which everything that could fail has worked.
@@ -215,7 +244,7 @@ impl Prepared {
             }
             _ => None,
         };
-        let of_log = ["debug", "trace", "logtime", "logtime_utc", "log_file"];
+        let of_log = ["debug", "trace", "logtime", "logtime_utc", "log_file", "log_json"];
         let log = if of_log.iter().any(|name| plan.changes(name)) {
             let file = &options.log.file;
             let opened = Log::prepare(LogOptions::of(&options.log));

@@ -58,6 +58,8 @@ pub struct Routes {
     pub watcher: OnceLock<Thread>,
     /// Two servers that came with the same store, the one that was refused last, and when.
     pub twins: Mutex<Option<(String, String, Instant)>>,
+    /// Where frames go that the admin planes of others send.
+    pub admin: OnceLock<tokio::sync::mpsc::Sender<(Arc<Peer>, bytes::Bytes)>>,
 }
 
 #[derive(Debug)]
@@ -89,6 +91,7 @@ impl Routes {
             changed: Notify::new(),
             watcher: OnceLock::new(),
             twins: Mutex::default(),
+            admin: OnceLock::new(),
         };
         routes.configure(cluster, 0);
         routes

@@ -44,7 +44,7 @@ pub async fn run(server: Arc<Server>) {
 pub fn about(server: &Server) -> About {
     let options = server.options.load();
     let cluster = &options.cluster;
-    let listening = server.listening.get().cloned().unwrap_or_default();
+    let listening = server.listening();
     let port = listening.cluster.map_or(0, |a| a.port());
     let advertised = gust_config::options::advertised(&cluster.advertise);
     let route = advertised.filter(|(host, _)| !host.is_empty());

@@ -315,6 +315,15 @@ impl Session {
                 }
             }),
             Kind::Status => frame::read_json(body).map(|s| self.peer.set_status(s, clock::wall())),
+            Kind::Admin => {
+                // What finds no room is not answered: who asks names this server as missing.
+                if let Some(Ok(room)) =
+                    self.shard.server.routes.admin.get().map(|to| to.try_reserve())
+                {
+                    room.send((self.peer.clone(), Bytes::copy_from_slice(body)));
+                }
+                Some(())
+            }
             Kind::Account => self.traffic.account(&self.shard, body),
             Kind::Interest => self.traffic.interest(&self.shard, body),
             Kind::Msg => self.traffic.message(&self.shard, body, owner, more),

@@ -6,6 +6,7 @@
 
 mod api;
 mod chaos;
+mod console;
 mod delivery;
 mod doctor;
 mod faults;

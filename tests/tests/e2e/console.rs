@@ -1,88 +1,14 @@
 //! The console's API (admin/API.md), over HTTP against a real server.
 
 use crate::common::{DEADLINE, connect, publish, until};
+use gust_tests::console::Visitor;
 use gust_tests::process::Server;
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{BufRead, Read};
+use std::net::{SocketAddr, TcpListener};
 use std::time::Instant;
 
 const PASSWORD: &str = "correct horse battery";
-
-/// Somebody who uses the API of a server.
-struct Visitor {
-    address: String,
-    headers: String,
-}
-
-struct Answer {
-    status: u16,
-    head: String,
-    body: Value,
-}
-
-impl Visitor {
-    fn new(server: &Server) -> Self {
-        let log = server.log();
-        let at = log.rsplit("onsole at http://").next().unwrap();
-        Self { address: at.split('/').next().unwrap().to_owned(), headers: String::new() }
-    }
-
-    /// With a cookie, a token or other headers, each ending with a line break.
-    fn with(&self, headers: &str) -> Self {
-        Self { address: self.address.clone(), headers: headers.to_owned() }
-    }
-
-    fn open(&self, method: &str, path: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
-        let mut stream = TcpStream::connect(&self.address).unwrap();
-        stream.set_read_timeout(Some(DEADLINE)).unwrap();
-        let (host, own, length) = (&self.address, &self.headers, body.len());
-        write!(
-            stream,
-            "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{own}{headers}\
-             Content-Length: {length}\r\n\r\n{body}"
-        )
-        .unwrap();
-        BufReader::new(stream)
-    }
-
-    fn send(&self, method: &str, path: &str, headers: &str, body: &Value) -> Answer {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let mut text = String::new();
-        let path = format!("/api/v1{path}");
-        self.open(method, &path, headers, &body).read_to_string(&mut text).unwrap();
-        let (head, body) = text.split_once("\r\n\r\n").unwrap();
-        Answer {
-            status: head.split(' ').nth(1).unwrap().parse().unwrap(),
-            head: head.to_owned(),
-            body: serde_json::from_str(body).unwrap_or_default(),
-        }
-    }
-
-    fn get(&self, path: &str) -> Value {
-        let answer = self.send("GET", path, "", &Value::Null);
-        assert_eq!(answer.status, 200, "{path}: {}", answer.body);
-        answer.body
-    }
-
-    fn post(&self, path: &str, body: Value) -> Answer {
-        self.send("POST", path, "", &body)
-    }
-}
-
-impl Answer {
-    /// The visitor goes on with the session it was given.
-    fn session(&self, visitor: &Visitor) -> Visitor {
-        let cookie = self.head.lines().find_map(|l| l.strip_prefix("set-cookie: ")).unwrap();
-        assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
-        visitor.with(&format!("Cookie: {}\r\n", cookie.split(';').next().unwrap()))
-    }
-
-    /// The last part of a problem's type.
-    fn problem(&self) -> &str {
-        self.body["type"].as_str().unwrap().rsplit(':').next().unwrap()
-    }
-}
 
 /// A server with an operator and a viewer.
 fn start() -> (Server, Visitor) {
@@ -323,4 +249,49 @@ fn a_cluster_has_one_leader() {
     let path = "/accounts/$G/streams/A?dry_run=true";
     let answer = all[0].1.send("PUT", path, "If-None-Match: *\r\n", &wanted).body;
     assert_eq!(answer["errors"][0]["pointer"], "/num_replicas", "{answer}");
+}
+
+#[test]
+fn the_dashboards_of_the_exporter_find_their_series() {
+    let (server, operator) = start();
+    let new = "If-None-Match: *\r\n";
+    operator.send("PUT", "/accounts/$G/streams/S", new, &json!({}));
+    operator.send(
+        "PUT",
+        "/accounts/$G/streams/S/consumers/c",
+        new,
+        &json!({ "durable_name": "c" }),
+    );
+    operator.post("/accounts/$G/publish", json!({ "subject": "S", "wait_for_ack": true }));
+    let varz = "connections cpu in_bytes in_msgs mem out_bytes out_msgs slow_consumers \
+                subscriptions jetstream_config_max_memory jetstream_config_max_storage \
+                jetstream_stats_memory jetstream_stats_storage";
+    let ones = "server_total_streams server_total_consumers stream_last_seq stream_total_messages \
+                consumer_num_pending";
+    let others = "stream_total_bytes consumer_delivered_consumer_seq consumer_num_ack_pending";
+    for (query, core, js) in [("", "gnatsd", "jetstream"), ("?prefix=nats", "nats", "nats")] {
+        let (_, text) = server.get(&format!("/metrics{query}")).unwrap();
+        let series = |name: String| {
+            text.lines().find(|l| l.starts_with(&format!("{name}{{server_id="))).expect(&name)
+        };
+        varz.split(' ').for_each(|name| _ = series(format!("{core}_varz_{name}")));
+        assert!(
+            ones.split(' ').all(|name| series(format!("{js}_{name}")).ends_with("} 1")),
+            "{text}"
+        );
+        assert!(
+            others
+                .split(' ')
+                .all(|name| series(format!("{js}_{name}")).contains("stream_name=\"S\""))
+        );
+    }
+}
+
+#[test]
+fn the_log_can_be_json() {
+    let server = Server::with(&[], Some("log_json: true")).unwrap();
+    let lines: Vec<Value> =
+        server.log().lines().map(|l| serde_json::from_str(l).unwrap()).collect();
+    let ready = lines.iter().find(|line| line["msg"] == "Server is ready").unwrap();
+    assert_eq!([&ready["level"], &ready["component"]], ["INF", "core"]);
 }

@@ -385,7 +385,7 @@ fn mqtt(diff: &mut Diff, (old, new): Pair<'_, MqttOptions>) {
 
 /// The console: who may log in changes while it runs.
 fn admin(diff: &mut Diff, (old, new): Pair<'_, AdminOptions>) {
-    both!(AdminOptions { enabled, listen, tls, allow_plaintext, users } = old, new);
+    both!(AdminOptions { enabled, listen, tls, allow_plaintext, users, sealing_key } = old, new);
     let fixed = Rule::Fixed("Admin");
     let (from, to) = listen;
     diff.value(fixed, "admin.enabled", enabled);
@@ -395,5 +395,6 @@ fn admin(diff: &mut Diff, (old, new): Pair<'_, AdminOptions>) {
     let both = tls.0.is_some() == tls.1.is_some();
     self::tls(diff, if both { Rule::Live } else { fixed }, "admin.tls", tls);
     diff.value(fixed, "admin.allow_plaintext", allow_plaintext);
+    diff.secret(fixed, "admin.sealing_key", sealing_key);
     diff.opaque(Rule::Live, "admin.users", users, |users| !users.is_empty());
 }

@@ -151,6 +151,7 @@ fn log(diff: &mut Diff, (old, new): Pair<'_, LogOptions>) {
             trace_headers,
             time,
             time_utc,
+            json,
             file,
             size_limit,
             max_files,
@@ -165,6 +166,7 @@ fn log(diff: &mut Diff, (old, new): Pair<'_, LogOptions>) {
     diff.value(Live, "trace_verbose", trace_verbose);
     diff.value(Live, "trace_headers", trace_headers);
     diff.value(Live, "logtime", time);
+    diff.value(Live, "log_json", json);
     diff.value(Live, "logtime_utc", time_utc);
     diff.value(Live, "log_file", file);
     diff.value(Fixed("LogSizeLimit"), "log_size_limit", size_limit);

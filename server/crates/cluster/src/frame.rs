@@ -68,11 +68,14 @@ pub enum Kind {
     Join = 21,
     /// The sender and whom it is connected to, as JSON: [`crate::mesh::Peers`].
     Peers = 22,
+    /// The admin planes of two servers talk: `is_answer u8 · number u64 · JSON`. Versions without
+    /// it skip it.
+    Admin = 32,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Kind; 18] = [
+    pub const ALL: [Kind; 19] = [
         Kind::Ping,
         Kind::Pong,
         Kind::Raft,
@@ -91,6 +94,7 @@ impl Kind {
         Kind::Found,
         Kind::Join,
         Kind::Peers,
+        Kind::Admin,
     ];
 
     fn of(number: u8) -> Option<Self> {
@@ -195,7 +199,7 @@ pub fn put(out: &mut Vec<u8>, kind: Kind, rest: [&[u8]; 2], write: impl FnOnce(&
     let Some(frame) = out.get_mut(at..) else { return };
     let len = (len as u32).to_le_bytes();
     set(frame, 0, &len);
-    set(frame, 8, &[kind as u8]);
+    set(frame, 8, &[kind as u8, if kind == Kind::Admin { SKIPPABLE } else { 0 }]);
     set(frame, 12, &len);
     let mut crc = crc32fast::Hasher::new();
     crc.update(frame.get(8..).unwrap_or_default());
@@ -232,7 +236,8 @@ pub fn compress(frame: &mut Vec<u8>, level: s2::Level) {
     let Some(packed) = s2::encode_block(level, body) else { return };
     frame.truncate(HEAD);
     set(frame, 0, &(packed.len() as u32).to_le_bytes());
-    set(frame, 9, &[COMPRESSED]);
+    let flags = frame.get(9).copied().unwrap_or_default();
+    set(frame, 9, &[flags | COMPRESSED]);
     frame.extend_from_slice(&packed);
     let crc = crc32fast::hash(frame.get(8..).unwrap_or_default());
     set(frame, 4, &crc.to_le_bytes());

@@ -227,7 +227,8 @@ pub enum Refusal {
     /// Wrong user or password.
     #[error(
         "{theirs:?} has not the user and password that {ours:?} wants for its routes: give both the \
-         same cluster.authorization, or put them into the route's URL"
+         same cluster.authorization, or put them into the route's URL; \
+         managed nodes need the same --token"
     )]
     Login {
         /// Name of this server.

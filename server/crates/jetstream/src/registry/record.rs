@@ -1,7 +1,7 @@
 //! The registry's changes and snapshots as they are stored.
 
-use super::{ClusterChange, FOUNDER, Revision, Standing, is_shared};
 use super::documents::{Documents, Write};
+use super::{ClusterChange, FOUNDER, Revision, Standing, is_shared};
 use crate::config::{StorageType, StreamConfig};
 use crate::json::{self, Strictness};
 use serde::{Deserialize, Serialize};
