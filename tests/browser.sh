@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # The console in a real browser against this workspace's `gust`.
 #
-#   tests/browser.sh [SUITE…]        suites: rules journey operate states pages
+#   tests/browser.sh [SUITE…]        suites: rules journey operate states pages managed api; scale
 #
 # GUST_BINARY    the server to test (default: the debug build)
 # BROWSER_SHOTS  where screenshots of every page go (default: target/browser)
+# API_EXAMPLES   requests per endpoint for a long run of schemathesis, with a new seed
 # Packages are installed once under .cache/. What is missing is skipped with a
 # message, and is a failure when CI=true.
 set -uo pipefail
@@ -38,6 +39,12 @@ if ! cmp -s tests/browser/package-lock.json "$cache/installed"; then
     cp tests/browser/package.json tests/browser/package-lock.json "$cache/"
     (cd "$cache" && quiet npm ci --no-audit --no-fund) || missing "npm packages do not install"
     cp tests/browser/package-lock.json "$cache/installed"
+fi
+export SCHEMATHESIS="$cache/st/bin/schemathesis"
+if [ ! -x "$SCHEMATHESIS" ]; then
+    { quiet python3 -m venv "$cache/st" &&
+        quiet "$cache/st/bin/pip" install -q schemathesis==4.32.5 hypothesis==6.177.3; } ||
+        missing "schemathesis does not install"
 fi
 if [ -z "${GUST_BINARY:-}" ]; then
     GUST_BINARY=$(tests/build-server.sh) || { echo "FAIL browser: gust does not build"; exit 1; }

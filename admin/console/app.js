@@ -1,7 +1,8 @@
 // The frame around every page: who is here, where one can go, whether the numbers are live.
 
 import { html, render, signal, useEffect, useState } from "./vendor/preact.js";
-import { call, followPulse, link, loadSession, paused, pulse, session, system, useData } from "./lib/api.js";
+import { call, followPulse, get, isOperator, link, loadSession, paused, pulse, runtime, session, system,
+  useData } from "./lib/api.js";
 import { bytes, percent, rate, whole } from "./lib/format.js";
 import { Icon, Logo, Mark } from "./lib/marks.js";
 import { Clock, Dialogs, Note, Toasts, Void, ask, attempt, localTime, toast, zone } from "./lib/parts.js";
@@ -11,6 +12,7 @@ import { match, route, to, watchLinks } from "./lib/route.js";
 const PAGES = [
   ["", "overview", "Overview"],
   ["accounts", "accounts", "Accounts"],
+  ["new-account", "account", "Accounts"],
   ["accounts/:account", "account", "Accounts"],
   ["streams", "streams", "Streams"],
   ["streams/new", "stream-form", "Streams"],
@@ -25,13 +27,14 @@ const PAGES = [
   ["logs", "logs", "Logs"],
   ["connections", "connections", "Connections"],
   ["cluster", "cluster", "Cluster"],
+  ["alerts", "alerts", "Alerts"],
   ["audit", "audit", "Audit"],
   ["settings", "settings", "Settings"],
 ];
 
 // What you own, how it runs, how it is set up.
 const TABS = [["Overview", "Accounts", "Streams", "Consumers", "Messages"],
-  ["Insights", "Logs", "Connections", "Cluster", "Audit"], ["Settings"]];
+  ["Insights", "Logs", "Connections", "Cluster", "Alerts", "Audit"], ["Settings"]];
 const addressOf = (tab) => (tab === "Overview" ? to`` : to`${tab.toLowerCase()}`);
 
 // ── Theme ──
@@ -59,11 +62,40 @@ async function logOut() {
   });
 }
 
+/** Asks again when something was changed, and often while an operation runs. */
+function useRuntime() {
+  const runs = !["ready", "disabled", "failed"].includes(runtime.value?.phase);
+  useEffect(() => {
+    const stop = new AbortController();
+    let timer = null;
+    const look = async () => {
+      runtime.value = await get("runtime", {}, stop.signal).catch(() => runtime.peek());
+      if (runs && !stop.signal.aborted) timer = setTimeout(look, 500);
+    };
+    look();
+    return () => {
+      stop.abort();
+      clearTimeout(timer);
+    };
+  }, [runs, runs || pulse.value?.revision]);
+}
+
+const unarchive = () => attempt("Still archived", async () => {
+  runtime.value = await call("POST", "runtime/actions/unarchive");
+});
+
+const Archived = ({ by, at }) => html`<div class="above">
+  <${Note} kind="lock" tone="" title=${html`Archived by ${by} on <${Clock} at=${at} as="date" />.`}
+    acts=${isOperator.value && html`<button class="btn s" onClick=${unarchive}>Restore</button>`}>
+    You can look at everything. Changes are refused until it is restored. Clients are not affected.<//></div>`;
+
 function Top({ tab }) {
-  const facts = useData("system", {}, 60000).data;
+  useRuntime();
+  const { data: facts, reload } = useData("system", {}, 60000);
+  useEffect(() => { if (facts) reload(); }, [runtime.value?.phase]);
   useEffect(() => { system.value = facts; }, [facts]);
   const alerts = useData("alerts", {}, 15000).data?.items ?? [];
-  const stuck = alerts.filter((alert) => alert.consumer && alert.level === "bad").length;
+  const stuck = alerts.filter((alert) => alert.id.startsWith("stuck:")).length;
   const { user, server_name: server } = session.value;
   useEffect(() => {
     const now = document.querySelector(".tabs [aria-current]");
@@ -71,7 +103,7 @@ function Top({ tab }) {
   }, [tab]);
   return html`<header class="top">
     <div class="top-a">
-      <a class="brand" href=${to``}><${Logo} />Gust</a><span class="where"><b>${server}</b></span>
+      <a class="brand" href=${to``}><${Logo} />Gust</a><span class="where"><b>${facts?.cluster || server}</b></span>
       <button class="find" onClick=${openPalette} aria-keyshortcuts="Control+K"><${Icon} name="search" />
         <span>Search or run a command</span><kbd aria-hidden="true">Ctrl K</kbd></button>
       <button class="icon-btn" onClick=${switchTheme} aria-label="Switch theme" title="Switch theme">
@@ -89,6 +121,7 @@ function Top({ tab }) {
         i > 0 && html`<span class="gap"></span>`,
         ...group.map((name) => html`<a href=${addressOf(name)} aria-current=${name === tab ? "page" : undefined}>
           ${name}
+          ${name === "Alerts" && alerts.length > 0 && html`<span class="count bad">${alerts.length}</span>`}
           ${name === "Consumers" && stuck > 0
             && html`<span class="count bad" title=${`${stuck} stuck`}>${stuck}</span>`}</a>`),
       ])}
@@ -208,6 +241,8 @@ function App() {
   if (!who) return null;
   if (who.state !== "open") return html`<${Page} found=${{ page: ["", "login"], params: {} }} />`;
   const found = match(PAGES, route.value.path);
+  // Without messaging the pages of what one owns have nothing to show but the way there.
+  if (runtime.value?.serving === false && TABS[0].includes(found?.page[2])) found.page = ["", "start", found.page[2]];
   return html`
     <a class="skip" href="#main"
       onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to content</a>
@@ -216,6 +251,7 @@ function App() {
       ${who.plaintext && html`
         <div class="above"><${Note} kind="warn" title="This console is open to the network without TLS.">
         Passwords and contents can be read on the way. Give <code>admin</code> a <code>tls</code> block.<//></div>`}
+      ${runtime.value?.archived && html`<${Archived} ...${runtime.value.archived} />`}
       ${found
         ? html`<${Page} found=${found} />`
         : html`<div class="sheet">

@@ -66,14 +66,42 @@ export class Server {
       http: "127.0.0.1:${server.monitor}"
       jetstream { store_dir: "${server.directory}/store", max_file: 10GB, max_mem: 1GB }
       admin { listen: "127.0.0.1:${server.console}"${users && `, users: [${users}]`} }\n`);
-    const log = fs.openSync(`${server.directory}/log`, "a");
-    server.process = spawn(process.env.GUST_BINARY, ["-c", `${server.directory}/server.conf`], { stdio: ["ignore", log, log] });
-    server.site = `http://127.0.0.1:${server.console}`;
+    return server.launch(["-c", `${server.directory}/server.conf`]);
+  }
+
+  /** A managed node in an empty folder; `flags` may have it join others. */
+  static async serve(name, flags = []) {
+    const server = new Server();
+    server.directory = fs.mkdtempSync(path.join(os.tmpdir(), "browser-"));
+    return server.launch(["serve", "--data", `${server.directory}/data`, "--name", name, "-a", "127.0.0.1", "-p", "-1",
+      "-m", "-1", "--admin_port", "-1", "--cluster", "nats://127.0.0.1:-1", ...flags]);
+  }
+
+  async launch(flags) {
+    const log = fs.openSync(`${this.directory}/log`, "a");
+    this.process = spawn(process.env.GUST_BINARY, flags, { stdio: ["ignore", log, log] });
+    this.ended = once(this.process, "exit");
     await until("the console answers", async () => {
-      if (server.process.exitCode !== null) throw new Error(`the server ended:\n${server.log().slice(-2000)}`);
-      return (await fetch(`${server.site}/api/v1/session`).catch(() => null))?.ok;
+      if (this.process.exitCode !== null) throw new Error(`the server ended:\n${this.log().slice(-2000)}`);
+      this.site = this.log().match(/onsole at (http:\/\/[^/]+)\//)?.[1];
+      return this.site && (await fetch(`${this.site}/api/v1/session`).catch(() => null))?.ok;
     }, 30000);
-    return server;
+    return this;
+  }
+
+  /** Sets the console up without a browser. Answers with a function for requests, which has the `token` of an admin. */
+  async script() {
+    const headers = { "if-none-match": "*" };
+    const api = async (method, address, body) => {
+      const answer = await fetch(`${this.site}/api/v1/${address}`, { method, headers, body: JSON.stringify(body) });
+      if (!answer.ok) throw new Error(`${method} ${address}: ${await answer.text()}`);
+      headers.cookie ??= answer.headers.get("set-cookie").split(";")[0];
+      return answer.json();
+    };
+    await api("POST", "setup", { token: this.setupLink().split("=")[1], username: "platform", password: "for the checks only" });
+    api.token = (await api("POST", "tokens", { name: "checks", role: "admin" })).secret;
+    headers.authorization = `Bearer ${api.token}`;
+    return api;
   }
 
   log() {
@@ -87,7 +115,7 @@ export class Server {
 
   async stop() {
     this.process.kill();
-    if (this.process.exitCode === null) await once(this.process, "exit");
+    await this.ended;
     fs.rmSync(this.directory, { recursive: true, force: true });
   }
 }

@@ -2,9 +2,11 @@
 
 import { closeBrowser, failed, openBrowser } from "./harness.mjs";
 
-const SUITES = ["rules", "journey", "operate", "states", "pages"];
+const SUITES = ["rules", "journey", "operate", "states", "pages", "managed", "api"];
+// Only when it is asked for: it measures, and wants a release build and a quiet machine.
+const EXTRA = ["scale"];
 const wanted = process.argv.slice(2);
-const unknown = wanted.filter((name) => !SUITES.includes(name));
+const unknown = wanted.filter((name) => ![...SUITES, ...EXTRA].includes(name));
 if (unknown.length) {
   console.error(`no such suite: ${unknown.join(", ")}; there are ${SUITES.join(", ")}`);
   process.exit(2);

@@ -8,7 +8,7 @@ const PAGES = {
   overview: "", accounts: "accounts", account: "accounts/$G", streams: "streams", "stream-new": "streams/new", stream: "streams/$G/ORDERS",
   "stream-edit": "streams/$G/ORDERS/edit", consumers: "consumers", consumer: "consumers/$G/ORDERS/packer", "consumer-stuck": "consumers/$G/ORDERS/stuck",
   "consumer-new": "consumers/new", messages: "messages?account=$G&stream=ORDERS", live: "messages?tab=live", publish: "messages?tab=publish", request: "messages?tab=request",
-  insights: "insights?range=5m", logs: "logs", connections: "connections", closed: "connections?state=closed", cluster: "cluster", audit: "audit", settings: "settings",
+  insights: "insights?range=5m", logs: "logs", connections: "connections", closed: "connections?state=closed", cluster: "cluster", alerts: "alerts", audit: "audit", settings: "settings",
 };
 
 const LOOKS = [

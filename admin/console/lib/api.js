@@ -8,12 +8,16 @@ const API = new URL("api/v1/", home);
 
 /** Who is here, as `GET /session` says; null until it is known. */
 export const session = signal(null);
-export const mayChange = computed(() => ["operator", "admin"].includes(session.value?.user?.role));
+export const isOperator = computed(() => ["operator", "admin"].includes(session.value?.user?.role));
 export const isAdmin = computed(() => session.value?.user?.role === "admin");
+
+/** Settings and lifecycle, as `GET /runtime` says; null until it is known. */
+export const runtime = signal(null);
+export const mayChange = computed(() => isOperator.value && !runtime.value?.archived);
 
 /** What `GET /system` says; null until it is known. */
 export const system = signal(null);
-const stores = computed(() => system.value?.jetstream.enabled !== false);
+const stores = computed(() => system.value?.jetstream.enabled !== false && runtime.value?.serving !== false);
 /** Whether streams and consumers can be made by who is here. */
 export const mayStore = computed(() => mayChange.value && stores.value);
 
@@ -37,7 +41,7 @@ export class Problem extends Error {
 export const at = (texts, ...names) =>
   texts.reduce((path, text, i) => path + encodeURIComponent(names[i - 1]) + text);
 
-function address(path, query = {}) {
+export function address(path, query = {}) {
   const url = new URL(path, API);
   for (const [key, value] of Object.entries(query)) {
     if (value !== undefined && value !== null && value !== "") url.searchParams.set(key, value);
@@ -51,7 +55,8 @@ function address(path, query = {}) {
  */
 export async function call(method, path, { query, body, match, fresh, signal: stop } = {}) {
   const headers = { accept: "application/json" };
-  if (body !== undefined) headers["content-type"] = "application/json";
+  const isFile = body instanceof Blob;
+  if (body !== undefined) headers["content-type"] = isFile ? "application/octet-stream" : "application/json";
   if (match) headers["if-match"] = match;
   if (fresh) headers["if-none-match"] = "*";
   let answer;
@@ -60,7 +65,7 @@ export async function call(method, path, { query, body, match, fresh, signal: st
       method,
       headers,
       signal: stop,
-      body: body === undefined ? undefined : JSON.stringify(body),
+      body: body === undefined || isFile ? body : JSON.stringify(body),
     });
   } catch (error) {
     if (error.name === "AbortError") throw error;
@@ -79,7 +84,10 @@ export async function call(method, path, { query, body, match, fresh, signal: st
 export const get = (path, query, stop) => call("GET", path, { query, signal: stop });
 
 export async function loadSession() {
-  session.value = await get("session");
+  const who = await get("session");
+  // Before the first page is drawn: it decides what that is.
+  if (who.state === "open") runtime.value = await get("runtime");
+  session.value = who;
 }
 
 /** The session is over: the page stays in the address, to return to it. */

@@ -176,11 +176,5 @@ export function Spark({ values }) {
     <path class="l1" vector-effect="non-scaling-stroke" d=${path} /></svg></div>`;
 }
 
-/** The values of one metric summed over all nodes, in the order of `t`. */
-export function total(answer, id) {
-  const all = answer.series.filter((one) => one.id === id).map((one) => one.v);
-  return answer.t.map((_, i) => {
-    const known = all.map((v) => v[i]).filter((v) => v != null);
-    return known.length ? known.reduce((a, b) => a + b, 0) : null;
-  });
-}
+/** The values of one metric for the whole cluster, in the order of `t`: its first series. */
+export const total = (answer, id) => answer.series.find((one) => one.id === id)?.v ?? [];

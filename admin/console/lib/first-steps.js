@@ -6,7 +6,8 @@ import { Pill } from "./marks.js";
 import { to } from "./route.js";
 
 const STEPS = {
-  runtime: ["Start messaging", "Clients can connect, and streams have a place to live.", "Settings", to`settings`],
+  runtime: ["Enable messaging", "Clients can connect, and streams have a place to live.", "Open settings",
+    to`settings`],
   stream: ["Create a stream", "It keeps the messages of the subjects you name.", "Create stream", to`streams/new`],
   consumer: ["Create a consumer", "It remembers what an application has read and confirmed.", "Create consumer",
     to`consumers/new`],

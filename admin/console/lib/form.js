@@ -83,6 +83,28 @@ export function useDraft({ address, base, etag, sound, asKnown = (draft) => draf
   };
 }
 
+/** A draft that is checked only when it is reviewed: one's own edits on top of `base`, which may change meanwhile. */
+export function useEdits(base, isNew) {
+  const [edits, setEdits] = useState({});
+  const changed = Object.keys(edits).filter((field) => (edits[field] ?? null) !== (base[field] ?? null));
+  return {
+    draft: { ...base, ...edits },
+    changed,
+    set: (change) => setEdits((old) => ({ ...old, ...change })),
+    reset: () => setEdits({}),
+    was: (field) => (!isNew && changed.includes(field) ? shown(field, base[field]) : undefined),
+    complaint: () => undefined,
+  };
+}
+
+/** One key of the draft's metadata. */
+export function MetadataSetting({ form, name, type = "text", example, ...more }) {
+  const { [name]: value = "", ...rest } = form.draft.metadata ?? {};
+  const set = (text) => form.set({ metadata: text ? { ...rest, [name]: text } : rest });
+  return html`<${Field} optional ...${more}>${(is) => html`<input type=${type} value=${value} placeholder=${example}
+    ...${is} onInput=${(event) => set(event.target.value)} />`}<//>`;
+}
+
 /**
  * Label, control, and one line of help that gives way to an error. `children` is called with the
  * attributes of the control.
@@ -199,7 +221,14 @@ export function SubjectInput({ value, onPick, example, bad, ...rest }) {
 }
 
 /** A group of fields, named at the left. */
-export const Group = ({ title, say, children }) => html`
-  <fieldset class="fs plain"><header><h2>${title}</h2>${say && html`<p>${say}</p>`}</header>${children}</fieldset>`;
+export const Group = ({ title, say, disabled, children }) => html`
+  <fieldset class="fs plain" disabled=${disabled}>
+    <header><h2>${title}</h2>${say && html`<p>${say}</p>`}</header>${children}</fieldset>`;
 
 export const Add = ({ children }) => html`<${Icon} name="plus" />${children}`;
+
+/** The password of a credential; `onPick` gets undefined while the server is to generate it. */
+export const OwnPassword = ({ onPick }) => html`
+  <${Field} label="Password" optional hint="Generated, unless you type your own: 12 characters or more.">
+    ${(is) => html`<input type="password" minlength="12" autocomplete="new-password" placeholder="generated" ...${is}
+      onInput=${(event) => onPick(event.target.value || undefined)} />`}<//>`;

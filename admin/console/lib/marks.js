@@ -6,6 +6,7 @@ import * as format from "./format.js";
 // 16 px grid, 1.4 px lines, one path each.
 const ICONS = {
   search: "M7 2.7a4.3 4.3 0 1 0 0 8.6 4.3 4.3 0 0 0 0-8.6M10.3 10.3l3.5 3.5",
+  eye: "M1.5 8S4 3.5 8 3.5 14.5 8 14.5 8 12 12.5 8 12.5 1.5 8 1.5 8M8 6a2 2 0 1 0 0 4 2 2 0 0 0 0-4",
   copy: "M5.5 5.5h8v8h-8zM10.5 3.4V2.5h-8v8h.9",
   check: "m3 8.6 3.2 3.2L13 4.8",
   plus: "M8 3v10M3 8h10",
@@ -117,6 +118,10 @@ export const Replicas = ({ states }) => html`
         stroke-width="1.3" /></svg>`;
     })}
   </span>`;
+
+/** The same of a stream as lists have it. */
+export const Peers = ({ of }) => of.peers.length > 0 && html`<${Replicas} states=${of.peers.map((peer) =>
+  (peer.name === of.leader ? "leader" : peer.current ? "current" : peer.lag > 0 ? "behind" : "gone"))} />`;
 
 export const Logo = () => html`
   <svg viewBox="0 0 22 22" fill="none" stroke="currentColor" stroke-width="2.1" stroke-linecap="round"

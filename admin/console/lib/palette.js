@@ -13,7 +13,7 @@ const PLACES = [
   ["message", "Messages", "G M", to`messages`], ["chart", "Insights", "G I", to`insights`],
   ["log", "Logs", "G L", to`logs`], ["account", "Accounts", "G A", to`accounts`],
   ["plug", "Connections", "", to`connections`], ["node", "Cluster", "", to`cluster`],
-  ["keys", "Audit", "", to`audit`], ["gear", "Settings", "G ,", to`settings`],
+  ["log", "Alerts", "", to`alerts`], ["keys", "Audit", "", to`audit`], ["gear", "Settings", "G ,", to`settings`],
 ];
 const ACTS = [["plus", "Create a stream", "", to`streams/new`], ["plus", "Create a consumer", "", to`consumers/new`],
   ["play", "Publish a message", "", to`messages?tab=publish`],

@@ -84,9 +84,9 @@ export function Freshness({ load }) {
   return null;
 }
 
-/** Shows data, or why there is none yet; `children` is called with the data. */
-export function Loaded({ load, what, children }) {
-  if (load.data) return html`<${Freshness} load=${load} />${children(load.data)}`;
+/** Shows data, or why there is none yet; `children` is called with the data. A `whole` names absent servers itself. */
+export function Loaded({ load, what, whole, children }) {
+  if (load.data) return html`${(!whole || load.error) && html`<${Freshness} load=${load} />`}${children(load.data)}`;
   if (load.error) return html`
     <div class="sheet"><${Trouble} error=${load.error} retry=${load.reload} what=${what} /></div>`;
   return html`<div class="sheet" aria-busy="true"><div class="cell bones" role="status">
@@ -111,18 +111,19 @@ export const Pairs = ({ of }) => html`
   <dl class="kv">${of.filter((pair) => pair && (pair[1] || pair[1] === 0))
     .map(([label, value]) => html`<dt>${label}</dt><dd>${value}</dd>`)}</dl>`;
 
-/** Copies text; where the browser forbids that, selects it and says what to press. */
-export function Copy({ text, label, quiet, what = "text" }) {
+/** Copies text, or what a function fetches; where the browser forbids that, selects it and says what to press. */
+export function Copy({ text: source, label, quiet, what = "text" }) {
   const [done, setDone] = useState(false);
   const copy = async () => {
+    let text = source;
+    if (typeof source === "function" && !(await attempt("Not copied", async () => { text = await source(); }))) return;
     try {
       await navigator.clipboard.writeText(text);
       setDone(true);
       setTimeout(() => setDone(false), 1400);
     } catch {
       ask({ title: "Copy by hand", body: html`<p>This browser copies only over HTTPS or from this machine.
-        Press Ctrl C.</p><textarea class="mono" rows="5" readonly ref=${(box) => box?.select()}>
-        ${text}</textarea>` });
+        Press Ctrl C.</p><textarea class="mono" rows="5" readonly ref=${(box) => box?.select()}>${text}</textarea>` });
     }
   };
   return label

@@ -3,7 +3,7 @@
 import { html, useState } from "../vendor/preact.js";
 import { useList } from "../lib/api.js";
 import { csv, download } from "../lib/download.js";
-import { Icon, Mark } from "../lib/marks.js";
+import { Icon } from "../lib/marks.js";
 import { Clock, Head, Void, useTitle, zone } from "../lib/parts.js";
 import { shown as valueOf } from "../lib/review.js";
 import { Filter, Listing, NoMatch } from "../lib/table.js";
@@ -25,10 +25,7 @@ const COLUMNS = [
   { title: "When", cls: "mid bare", cell: (e) => html`<${Clock} at=${e.at} as="date" />, <${Clock} at=${e.at} />` },
   { title: "Who", cls: "bare", cell: (e) => e.who },
   { title: "Through", cls: "mid off", cell: (e) => ({ console: "Console", api: "API" })[e.through] ?? e.through },
-  { title: "What", cls: "wide bare",
-    cell: (e) => html`<span class="row">
-      ${!e.ok && html`<span class="bad-t" title="Refused"><${Mark} kind="bad" />
-        <span class="sr">Refused: </span></span>`}<span>${e.text}</span></span>` },
+  { title: "What", cls: "wide bare", cell: (e) => e.text },
   { title: "Before → after", cls: "p2 off w350", cell: (e) => html`<${Change} entry=${e} />` },
 ];
 
@@ -39,8 +36,8 @@ export default function Audit({ query }) {
   const load = useList("audit", { q }, shown, 10000);
   const list = load.data;
   const save = () => download("gust-audit.csv",
-    csv([["at", "who", "through", "account", "object", "text", "ok"],
-      ...list.items.map((e) => [e.at, e.who, e.through, e.account, e.object, e.text, e.ok])]), "text/csv");
+    csv([["at", "who", "through", "account", "object", "text", "node"],
+      ...list.items.map((e) => [e.at, e.who, e.through, e.account, e.object, e.text, e.node])]), "text/csv");
   const tools = html`
     <${Filter} label="Filter changes" hint="Who, what or object" value=${q}
       onInput=${(text) => refine({ q: text })} />
@@ -54,6 +51,7 @@ export default function Audit({ query }) {
     <${Head} title="Audit" say="Every change made here or through the admin API."
       acts=${list?.items.length > 0
         && html`<button class="btn" onClick=${save}><${Icon} name="down" />Export</button>`} />
-    <${Listing} load=${load} label="Changes" columns=${COLUMNS} rowKey=${(e) => e.id} tools=${tools} narrowed=${q}
+    <${Listing} load=${load} label="Changes" columns=${COLUMNS} rowKey=${(e) => `${e.node} ${e.id}`}
+      tools=${tools} narrowed=${q}
       none=${none} onMore=${() => setShown(shown + 200)} />`;
 }

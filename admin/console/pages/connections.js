@@ -1,7 +1,7 @@
 // Who is connected, what it costs, and why somebody was cut off.
 
 import { html, useState } from "../vendor/preact.js";
-import { Problem, at, call, get, mayChange, useList } from "../lib/api.js";
+import { Problem, at, call, get, mayChange, pulse, useList } from "../lib/api.js";
 import { ago, bytes, plural, since, span, whole } from "../lib/format.js";
 import { Rate, Subject } from "../lib/marks.js";
 import { Choice, Clock, Head, Pairs, Void, ask, toast, useTitle } from "../lib/parts.js";
@@ -51,6 +51,7 @@ const columns = (closed, reload) => [
   { title: "Client", sort: "name", cls: "name w250",
     cell: (c) => html`<button type="button" class="link cut" onClick=${() => show(c)}>${nameOf(c)}</button>` },
   { title: "Account", sort: "account", cls: "p2 off mid", cell: (c) => c.account },
+  ...(pulse.value?.nodes > 1 ? [{ title: "Node", sort: "node", cls: "p2 off mono mid", cell: (c) => c.node }] : []),
   { title: "Address", cls: "p2 off mono small mid", cell: (c) => c.address },
   { title: "Library", cls: "p3 off mid", cell: library },
   ...(closed

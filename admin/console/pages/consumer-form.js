@@ -3,7 +3,7 @@
 import { html, useState } from "../vendor/preact.js";
 import { at, get, system, useData, useList } from "../lib/api.js";
 import { exactly, plural, whole } from "../lib/format.js";
-import { Check, Field, Group, NumberSetting, Pick, Refusals, SubjectInput, TIMES, TextSetting, subjectsFault,
+import { Check, Field, Group, MetadataSetting, NumberSetting, Pick, Refusals, SubjectInput, TIMES, TextSetting, subjectsFault,
   useDraft } from "../lib/form.js";
 import { Mark, Meter, Pill, Subject } from "../lib/marks.js";
 import { Editor } from "../lib/editor.js";
@@ -122,7 +122,8 @@ function Identity({ form, edits, streams, place, pick, name, rename, badName, ba
       hint="Only these subjects. Without a filter it gets everything in the stream.">${(is) => html`
       <${SubjectInput} value=${form.draft.filter_subjects} example="everything" bad=${is["aria-invalid"]} ...${is}
         onPick=${(filter_subjects) => form.set({ filter_subjects })} />`}<//>
-    <${TextSetting} form=${form} field="description" label="Description" optional nothing="" /><//>`;
+    <div class="two"><${TextSetting} form=${form} field="description" label="Description" optional nothing="" />
+      <${MetadataSetting} form=${form} name="io.app.linked-app" label="Linked app" example="shop-backend" /></div><//>`;
 }
 
 const ACK_HINTS = {
@@ -173,10 +174,15 @@ const SPEEDS = [["instant", "As fast as possible"], ["original", "As they once c
 function Advanced({ form, edits }) {
   const { draft, set } = form;
   const push = draft.deliver_subject !== undefined && draft.deliver_subject !== null;
-  return html`<${Group} title="Advanced"><details><summary>Push, speed, removal</summary>
+  const backOff = (event) => {
+    const waits = event.target.value.split(/[,\s]+/).map((seconds) => Math.round(seconds * 1e9)).filter((ns) => ns > 0);
+    set({ backoff: waits.length ? waits : undefined });
+  };
+  return html`<${Group} title="Advanced"><details><summary>Push, pull limits, back-off, removal, alerts</summary>
     <div class="unfolded">
       <${Check} on=${push} disabled=${Boolean(edits)}
-        onPick=${(on) => set({ deliver_subject: on ? "" : undefined, deliver_group: undefined })}
+        onPick=${(on) => set({ deliver_subject: on ? "" : undefined, deliver_group: undefined,
+          max_waiting: undefined, max_batch: undefined, max_expires: undefined })}
         hint="Messages are sent to a subject. Without this, applications ask for them, which suits most.">Push<//>
       ${push && html`<div class="two">
         <${TextSetting} form=${form} field="deliver_subject" label="Deliver to" mono example="printers.in"
@@ -184,6 +190,23 @@ function Advanced({ form, edits }) {
         <${TextSetting} form=${form} field="deliver_group" label="Queue group" optional mono
           locked=${edits && FIXED} />
       </div>`}
+      ${!push && html`<div class="three">
+        <${NumberSetting} form=${form} field="max_waiting" label="Open pulls at most" none="512" nothing=${null}
+          locked=${edits && FIXED} />
+        <${NumberSetting} form=${form} field="max_batch" label="Messages per pull" nothing=${null} />
+        <${NumberSetting} form=${form} field="max_expires" label="A pull waits at most" units=${TIMES} nothing=${null} />
+      </div>`}
+      <${Field} label="Back-off" optional hint="Seconds before each new delivery, with commas between them.">
+        ${(is) => html`<input type="text" placeholder="5, 30, 300" pattern="[0-9., ]*" ...${is}
+          defaultValue=${draft.backoff?.map((ns) => ns / 1e9).join(", ")} onInput=${backOff} />`}<//>
+      <${Check} on=${draft.headers_only} onPick=${(headers_only) => set({ headers_only })}
+        hint="Messages come with their size instead of their content.">Headers only<//>
+      <div class="two">
+        <${MetadataSetting} form=${form} name="io.nats.monitor.unprocessed-critical" label="Alert at a lag of"
+          type="number" example="never" hint="nats server check reads these two as well." />
+        <${MetadataSetting} form=${form} name="io.nats.monitor.outstanding-ack-critical" type="number" example="never"
+          label="Alert when so many wait for ack" />
+      </div>
       <div class="two">
         <${Pick} label="Speed" value=${draft.replay_policy} onPick=${(replay_policy) => set({ replay_policy })}
           options=${fixed(form, edits, "replay_policy", SPEEDS)} />

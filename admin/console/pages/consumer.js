@@ -2,6 +2,7 @@
 
 import { html, useEffect, useState } from "../vendor/preact.js";
 import { at, call, mayChange, useData } from "../lib/api.js";
+import { ReadIt } from "../lib/connect.js";
 import { Chart } from "../lib/chart.js";
 import { ago, rate, since, span, whole } from "../lib/format.js";
 import { Icon, Mark, Subject } from "../lib/marks.js";
@@ -33,6 +34,7 @@ export default function Consumer({ account, stream, consumer }) {
       <div class="sheet cols gapped">
         <${History} of=${load.data} />
         <div class="stack">
+          ${mode === "pull" && html`<${ReadIt} account=${account} stream=${stream} consumer=${consumer} />`}
           <section class="cell"><div class="cell-h"><h2>Position</h2></div><${Pairs} of=${[
             ["Delivered up to", html`${whole(info.delivered.stream_seq)} ${when(info.delivered.last_active)}`],
             ["Acknowledged up to", config.ack_policy !== "none"

@@ -1,12 +1,12 @@
 // Every metric over time. Across compares nodes, down shows what happened together.
 
 import { html, useState } from "../vendor/preact.js";
-import { pulse, useData } from "../lib/api.js";
-import { Lines, total } from "../lib/chart.js";
+import { session, useData } from "../lib/api.js";
+import { Chart, Lines, total } from "../lib/chart.js";
 import { csv, download } from "../lib/download.js";
 import { bytes, moment, percent, rate, scaleEnd, short, whole } from "../lib/format.js";
 import { Icon, Mark } from "../lib/marks.js";
-import { Choice, Freshness, Head, Loaded, localTime, useTitle } from "../lib/parts.js";
+import { Choice, Freshness, Head, Loaded, ask, localTime, useTitle } from "../lib/parts.js";
 import { refine } from "../lib/route.js";
 
 const UNITS = {
@@ -17,17 +17,20 @@ const UNITS = {
   bytes_per_s: (v) => (v == null ? "–" : `${bytes(v)}/s`),
   ms: (v) => (v == null ? "–" : `${v.toFixed(1)} ms`),
 };
-// Of these each node has its own; adding them up would say nothing.
-const AVERAGED = new Set(["pct", "ms"]);
+/** How the cluster's value comes from those of its nodes, where it is not their sum. */
+const combined = ({ id, unit }) => ({ cpu_pct: "on average", disk_free: "on the fullest node" })[id]
+  ?? (["pct", "ms"].includes(unit) && "on the worst node");
 const RANGES = { "5m": "5 min", "1h": "1 h", "6h": "6 h", "2d": "2 d", "11d": "11 d", "30d": "30 d" };
 
-/** Each node keeps its own history. */
-function say(answer) {
-  const nodes = new Set(answer?.series.map((one) => one.node)).size;
-  if (nodes > 1) return "Read across to compare nodes, read down to see what happened together.";
-  const others = (pulse.value?.nodes ?? 1) > 1;
-  return `Read down to see what happened together.${others ? " The other nodes keep their own history." : ""}`;
+/** The nodes with a series of their own; a single one has that of the cluster, which is null. */
+function nodesOf(answer) {
+  const nodes = [...new Set(answer?.series.map((one) => one.node).filter(Boolean))];
+  return nodes.length ? nodes : [null];
 }
+const nameOf = (node) => node ?? session.value.server_name;
+
+const say = (answer) => (nodesOf(answer).length > 1
+  ? "Read across to compare nodes, read down to see what happened together." : "Read down to see what happened together.");
 
 export default function Insights({ query }) {
   useTitle("Insights");
@@ -38,7 +41,7 @@ export default function Insights({ query }) {
   const save = () => {
     const { t, series } = answer.data;
     download(`gust-${range}.csv`,
-      csv([["time", ...series.map((one) => `${one.node} ${one.id}`)],
+      csv([["time", ...series.map((one) => `${one.node ?? "cluster"} ${one.id}`)],
         ...t.map((at, i) => [new Date(at * 1000).toISOString(), ...series.map((one) => one.v[i])])]), "text/csv");
   };
   return html`<${Head} title="Insights" say=${say(answer.data)}
@@ -54,7 +57,7 @@ export default function Insights({ query }) {
 }
 
 function Matrix({ metrics, answer }) {
-  const nodes = [...new Set(answer.series.map((one) => one.node))];
+  const nodes = nodesOf(answer);
   const [under, setUnder] = useState(null);
   const place = under ?? answer.t.length - 1;
   if (answer.t.length < 2) return html`
@@ -64,7 +67,7 @@ function Matrix({ metrics, answer }) {
     <div class="mh">${under === null ? (nodes.length > 1 ? "Whole cluster, now" : "Now")
       : `At ${moment(answer.t[place] * 1000, localTime.value).clock}`}</div>
     ${nodes.map((node) => html`<div class="mh" key=${node}><span class="ok-t"><${Mark} kind="ok" /></span>
-      <b>${node}</b></div>`)}
+      <b>${nameOf(node)}</b></div>`)}
     ${metrics.map((metric) =>
       html`<${Row} key=${metric.id} metric=${metric} nodes=${nodes} answer=${answer} place=${place}
         setUnder=${setUnder} />`)}
@@ -78,14 +81,16 @@ function Row({ metric, nodes, answer, place, setUnder }) {
   if (!known.length) return null;
   const most = known.reduce((a, b) => Math.max(a, b), 0);
   const max = scaleEnd((most || 1) * 1.08);
-  const sum = total(answer, metric.id)[place];
-  const all = sum !== null && AVERAGED.has(metric.unit) ? sum / lines.filter((v) => v[place] != null).length : sum;
-  return html`<div class="ml"><b>${metric.title}</b><strong>${format(all)}</strong>
-    ${nodes.length > 1 && AVERAGED.has(metric.unit) && html`<small>on average</small>`}</div>
-    ${lines.map((values, i) => html`<div class="mini" key=${nodes[i]} data-node=${nodes[i]}>
+  const open = () => ask({ title: `${metric.title} over time`, wide: true, body: html`<${Chart} title="Whole cluster"
+    side=${combined(metric) || ""} times=${answer.t} format=${format}
+    series=${[{ name: metric.title, values: total(answer, metric.id) }]} />` });
+  return html`<div class="ml"><b><button type="button" class="link" onClick=${open}>${metric.title}</button></b>
+    <strong>${format(total(answer, metric.id)[place])}</strong>
+    ${nodes.length > 1 && combined(metric) && html`<small>${combined(metric)}</small>`}</div>
+    ${lines.map((values, i) => html`<div class="mini" key=${nodes[i]} data-node=${nameOf(nodes[i])}>
       <span class="top-value">${i === 0 && format(max)}</span><span class="now">${format(values[place])}</span>
       <${Lines} small times=${answer.t} series=${[{ name: metric.title, values }]} height=${44} max=${max}
         onCursor=${setUnder}
-        label=${`${metric.title} on ${nodes[i]}, now ${format(values.at(-1))}, at most ${format(values.reduce((a,
+        label=${`${metric.title} on ${nameOf(nodes[i])}, now ${format(values.at(-1))}, at most ${format(values.reduce((a,
           b) => Math.max(a, b ?? 0), 0))}`} /></div>`)}`;
 }

@@ -33,9 +33,10 @@ export default function Login() {
     event.preventDefault();
     setBusy(true);
     try {
-      session.value = await (first
+      await (first
         ? call("POST", "setup", { body: { token: token.trim(), username, password } })
         : call("POST", "session", { body: { username, password } }));
+      await loadSession();
     } catch (error) {
       if (!(error instanceof Problem)) throw error;
       setProblem(error);

@@ -1,11 +1,11 @@
 // The server's log: to find the moment, then the line.
 
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
-import { Problem, get, listen, returns } from "../lib/api.js";
+import { Problem, get, listen, returns, useData } from "../lib/api.js";
 import { download } from "../lib/download.js";
 import { moment, plural, whole } from "../lib/format.js";
 import { Icon } from "../lib/marks.js";
-import { Copy, Head, Trouble, localTime, useTitle, zone } from "../lib/parts.js";
+import { Copy, Head, Note, Trouble, localTime, useTitle, zone } from "../lib/parts.js";
 import { refine } from "../lib/route.js";
 
 const LEVELS = [["", "Info and above"], ["WRN", "Warnings and errors"], ["ERR", "Errors"],
@@ -13,14 +13,19 @@ const LEVELS = [["", "Info and above"], ["WRN", "Warnings and errors"], ["ERR", 
 const RANK = { TRC: 0, DBG: 1, INF: 2, WRN: 3, ERR: 4, FTL: 5 };
 const AMOUNTS = [500, 2000, 5000];
 
+const BOOTS = [["", "This start"], ["-1", "Previous start"], ["-2", "The start before that"]];
+
+const keyOf = (line) => `${line.node} ${line.id} ${line.t}`;
 const asText = (line) =>
   (line.dropped ? `… ${line.dropped} lines dropped`
-    : `${new Date(line.t).toISOString()} [${line.level}] ${line.component}: ${line.text}`);
+    : `${new Date(line.t).toISOString()} [${line.level}] ${line.node} ${line.component}: ${line.text}`);
 
 export default function Logs({ query }) {
   useTitle("Logs");
-  const { level = "", component = "", q = "", lines: amount = "500" } = query;
+  const { level = "", component = "", q = "", node = "", boot = "", lines: amount = "500" } = query;
   const most = Number(amount);
+  const nodes = useData("nodes", {}, 30000).data?.items ?? [];
+  const [asked, askAgain] = useState(0);
   const [state, setState] = useState({ lines: null, components: [], dropped: 0, problem: null });
   const [following, follow] = useState(true);
   const [fresh, setFresh] = useState(0);
@@ -40,16 +45,19 @@ export default function Logs({ query }) {
       }
       const fresh = events.filter((line) => line.dropped || wanted(line, { level, component, q }));
       setState((old) => {
-        const last = old.lines.findLast((line) => line.id)?.id ?? 0;
-        return { ...old, lines: [...old.lines, ...fresh.filter((line) => !line.id || line.id > last)].slice(-most) };
+        const known = new Set(old.lines.map(keyOf));
+        const more = fresh.map((line) => ({ t: old.lines.at(-1)?.t ?? Date.now(), ...line }));
+        // Lines of other nodes come a little later than their time.
+        const lines = [...old.lines, ...more.filter((line) => !known.has(keyOf(line)))].sort((a, b) => a.t - b.t);
+        return { ...old, lines: lines.slice(-most) };
       });
       if (!now.current.following) setFresh((n) => n + fresh.length);
     };
-    const leave = listen("logs", ["log"], add);
+    const leave = boot ? null : listen("logs", ["log"], add, { node });
     const ask = async () => {
       try {
-        const answer = await get("logs", { level, component, q, limit: most }, stop.signal);
-        setState({ lines: answer.items, components: answer.components, dropped: answer.dropped, problem: null });
+        const answer = await get("logs", { level, component, q, node, boot, limit: most }, stop.signal);
+        setState({ ...answer, lines: answer.items, problem: null });
         ready = true;
         if (early.length) add(early);
       } catch (problem) {
@@ -62,9 +70,9 @@ export default function Logs({ query }) {
     return () => {
       clearTimeout(timer);
       stop.abort();
-      leave();
+      leave?.();
     };
-  }, [level, component, q, most, returns.value]);
+  }, [level, component, q, node, boot, most, asked, returns.value]);
 
   const { lines, problem, components } = state;
   useLayoutEffect(() => {
@@ -82,11 +90,19 @@ export default function Logs({ query }) {
       Number(row.dataset.t) >= t)?.scrollIntoView({ block: "start" });
   };
   return html`<${Head} title="Logs"
-    acts=${html`<${Copy} text=${text} label="Copy" />
+    acts=${html`<button class="btn s" onClick=${() => askAgain(asked + 1)}><${Icon} name="retry" />Refresh</button>
+      <${Copy} text=${text} label="Copy" />
       <button class="btn s" disabled=${!lines} onClick=${() => download("gust.log", `${text}\n`)}>
         <${Icon} name="down" />Download</button>`} />
-    <div class="sheet">
+    ${state.partial?.length > 0 && html`<div class="above">
+      <${Note} kind="warn" title=${`${state.partial.join(", ")} did not answer.`}>Their lines are missing.<//></div>`}
+    <div class=${nodes.length > 1 ? "sheet of-nodes" : "sheet"}>
       <div class="tools">
+        ${nodes.length > 1 && html`<select class="s" aria-label="Node" value=${node}
+          onChange=${(event) => refine({ node: event.target.value })}><option value="">All nodes</option>
+          ${nodes.map((one) => html`<option value=${one.name}>${one.name}</option>`)}</select>`}
+        <select class="s" aria-label="Start" value=${boot} onChange=${(event) => refine({ boot: event.target.value })}>
+          ${BOOTS.map(([value, words]) => html`<option value=${value}>${words}</option>`)}</select>
         <select class="s" aria-label="Level" value=${level}
           onChange=${(event) => refine({ level: event.target.value })}>
           ${LEVELS.map(([value, words]) => html`<option value=${value}>${words}</option>`)}</select>
@@ -101,7 +117,7 @@ export default function Logs({ query }) {
             spellcheck=${false} onInput=${(event) => refine({ q: event.target.value })} />
               <kbd aria-hidden="true">/</kbd></div>
         <span class="grow"></span>
-        <button class="btn s following" aria-pressed=${following}
+        <button class="btn s following" aria-pressed=${following} hidden=${Boolean(boot)}
           onClick=${() => { follow(!following); setFresh(0); }}><${Icon} name=${following ? "pause" : "play"} />
           ${following ? "Following" : fresh ? `Follow, ${whole(fresh)} new` : "Follow"}</button></div>
       ${problem && !lines && html`<${Trouble} error=${problem} what="The log" />`}
@@ -109,7 +125,7 @@ export default function Logs({ query }) {
       ${lines && html`<div class="log" tabindex="0" role="log" aria-label="Log lines" aria-live="off" ref=${box}
         onScroll=${onScroll}>
         ${lines.map((line) => html`
-          <${Line} key=${line.id ?? `gap-${line.t}`} line=${line} find=${q} local=${localTime.value} />`)}
+          <${Line} key=${keyOf(line)} line=${line} find=${q} local=${localTime.value} />`)}
         ${!lines.length && html`<div class="gap">No line matches. Widen the level or clear the text.</div>`}</div>
       <div class="foot"><span>${plural(lines.filter((line) => line.id).length, "line")}</span>
         ${state.dropped > 0 && html`<span>${plural(state.dropped, "older line")} no longer kept</span>`}
@@ -129,7 +145,8 @@ function Line({ line, find, local }) {
     <div class="gap">${plural(line.dropped, "line")} dropped here, the reader was too slow</div>`;
   return html`<div class=${KIND[line.level] ?? ""} data-t=${line.t}>
     <time datetime=${new Date(line.t).toISOString()}>${moment(line.t, local).exact}</time>
-    <span class="lv">${line.level}</span><span class="cp">${line.component}</span>
+    <span class="lv">${line.level}</span>
+    <span class="cp"><span class="nd">${`${line.node} `}</span>${line.component}</span>
     <span class="ms">${found(line.text, find)}</span></div>`;
 }
 

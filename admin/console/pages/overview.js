@@ -8,6 +8,8 @@ import { Icon, Mark, Meter, Rate } from "../lib/marks.js";
 import { Clock, Fact, Facts, Head, Loaded, useTitle } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { to } from "../lib/route.js";
+import { AlertList } from "../lib/alert-list.js";
+import { Lifecycle } from "../lib/lifecycle.js";
 import { Connect } from "../lib/connect.js";
 import { FirstSteps } from "../lib/first-steps.js";
 
@@ -25,6 +27,7 @@ export default function Overview() {
         <a class="btn" href=${to`messages?tab=publish`}><${Icon} name="play" />Publish</a>
         ${mayStore.value
           && html`<a class="btn pri" href=${to`streams/new`}><${Icon} name="plus" />Create stream</a>`}`} />
+    <${Lifecycle} />
     ${first && html`<${FirstSteps} steps=${steps.data.steps} />`}
     <${Summary} nodes=${nodes.data?.items ?? []} cores=${system.value?.cores} />
     <div class="sheet cols gapped">
@@ -60,8 +63,8 @@ function concern(alerts) {
     return n > 0 && (n === 1 ? `one ${one}` : `${whole(n)} ${many}`);
   };
   const words = listed([
-    count((alert) => alert.consumer && alert.level === "bad", "consumer is stuck", "consumers are stuck"),
-    count((alert) => alert.consumer && alert.level === "warn", "consumer falls behind", "consumers fall behind"),
+    count((alert) => alert.id.startsWith("stuck:"), "consumer is stuck", "consumers are stuck"),
+    count((alert) => alert.consumer && !alert.id.startsWith("stuck:"), "consumer falls behind", "consumers fall behind"),
     count((alert) => alert.stream && !alert.consumer, "stream needs a look", "streams need a look"),
     count((alert) => !alert.stream, "more thing needs attention", "more things need attention"),
   ].filter(Boolean));
@@ -123,8 +126,8 @@ const NODES = [
 
 const Nodes = ({ load }) => html`<section class="cell flush">
   <div class="cell-h"><h2>Nodes</h2><a href=${to`cluster`} class="small">Cluster</a></div>
-  <div class="scroll"><${Loaded} load=${load} what="The list of nodes">${(list) => html`
-    <${Table} columns=${NODES} rows=${list.items} rowKey=${(n) => n.id} label="Nodes" />`}<//></div></section>`;
+  <div class="scroll"><${Loaded} load=${load} whole what="The list of nodes">${(list) => html`
+    <${Table} columns=${NODES} rows=${list.items} rowKey=${(n) => n.name} label="Nodes" />`}<//></div></section>`;
 
 const BUSIEST = [
   { title: "Stream", cls: "name", cell: (s) => html`<a href=${to`streams/${s.account}/${s.name}`}>${s.name}</a>` },
@@ -147,25 +150,15 @@ function Changes() {
   if (!data?.items.length) return null;
   return html`<section class="cell flush">
     <div class="cell-h"><h2>Recent changes</h2><a href=${to`audit`} class="small">Audit</a></div>
-    <ul class="changes">${data.items.map((entry) => html`<li key=${entry.id}>
+    <ul class="changes">${data.items.map((entry) => html`<li key=${`${entry.node} ${entry.id}`}>
       <span class="dim">${since(entry.at) < 86400 ? html`<${Clock} at=${entry.at} as="minute" />`
         : html`<${Clock} at=${entry.at} as="date" />`}</span>
       <span class="cut">${entry.who}</span><span>${entry.text}</span></li>`)}</ul></section>`;
 }
 
-const place = (alert) => {
-  if (alert.consumer) return to`consumers/${alert.account}/${alert.stream}/${alert.consumer}`;
-  return alert.stream ? to`streams/${alert.account}/${alert.stream}` : to`cluster`;
-};
-
 const Attention = ({ items }) => html`<section class="cell" data-first>
-  <div class="cell-h"><h2>Needs attention</h2>
-    ${items.length > 6 && html`<span class="small dim">6 of ${short(items.length)}</span>`}</div>
-  <ul class="items">${items.slice(0, 6).map((alert) => html`<li key=${alert.id}>
-    <span class=${alert.level === "info" ? "dim" : `${alert.level}-t`}><${Mark} kind=${alert.level} /></span>
-    <div><a href=${place(alert)}><b class=${alert.stream ? "mono" : ""}>${alert.title}</b></a>
-      <p>${alert.text}</p></div>
-    ${alert.since_at && html`<span class="when">${span(since(alert.since_at))}</span>`}</li>`)}</ul></section>`;
+  <div class="cell-h"><h2>Needs attention</h2><a class="small" href=${to`alerts`}>All ${short(items.length)}</a></div>
+  <${AlertList} items=${items.slice(0, 6)} /></section>`;
 
 const SIGNALS = {
   process: "Process", client_port: "Client port", monitoring: "Monitoring",

@@ -1,12 +1,14 @@
 // What the server runs with, where each setting comes from, and who may use this console.
 
 import { html } from "../vendor/preact.js";
-import { call, isAdmin, mayChange, session, system, useData } from "../lib/api.js";
-import { span, since } from "../lib/format.js";
-import { Icon, Mark } from "../lib/marks.js";
+import { call, isAdmin, mayChange, pulse, runtime, session, system, useData } from "../lib/api.js";
+import { bytes, span, since } from "../lib/format.js";
+import { JoinLine, Lifecycle, Phase } from "../lib/lifecycle.js";
+import { Icon } from "../lib/marks.js";
 import { Clock, Head, Loaded, Note, Pairs, ask, toast, useTitle, zone } from "../lib/parts.js";
 import { People } from "../lib/people.js";
 import { Changes } from "../lib/review.js";
+import { Endings, RuntimeForm } from "../lib/runtime-form.js";
 import { Scroll, Table } from "../lib/table.js";
 
 const SOURCES = { file: "file", flag: "command line", default: "default" };
@@ -47,38 +49,49 @@ export default function Settings() {
   const file = config.data?.file;
   const tryReload = () =>
     reload(config.reload).catch((problem) => toast("The file was not read", problem.message, "bad"));
-  return html`<${Head} title="Settings" />
-    ${config.data && html`<div class="above">
+  const managed = runtime.value?.mode === "managed";
+  const [last, beat] = [runtime.value?.operation, pulse.value];
+  return html`<${Head} title="Settings" /><${Lifecycle} />
+    ${config.data && (file || !managed) && html`<div class="above">
       <${Note} kind="lock" tone=""
-        title=${file ? "These settings come from the configuration file."
+        title=${managed ? "Further settings of this node come from a file."
+          : file ? "These settings come from the configuration file."
           : "This server runs without a configuration file."}
         acts=${file && config.data.reload.possible && mayChange.value
           && html`<button class="btn s" onClick=${tryReload}><${Icon} name="retry" />Reload</button>`}>
-      ${file ? html`Edit <code>${file}</code> and reload it. Streams and consumers can be changed here.`
-        : "Its settings come from the command line. Streams and consumers can be changed here."}<//></div>`}
-    <div class="sheet cols">
+      ${file ? html`Edit <code>${file}</code> and reload it. Streams, consumers and console accounts can be changed here.`
+        : "Its settings come from the command line. Streams, consumers and console accounts can be changed here."}<//></div>`}
+    <div class="sheet cols open">
       <div class="stack">
-        <section class="cell flush">
+        ${managed && html`<${RuntimeForm} />`}
+        ${(file || !managed) && html`<section class="cell flush">
           <div class="cell-h"><h2>Configuration</h2>
             <span class="small dim">what differs from the defaults</span></div>
           <${Scroll} label="Configuration">
             <${Loaded} load=${config} what="The configuration">${({ items }) => (items.length
             ? html`<${Table} columns=${COLUMNS} rows=${items} rowKey=${(one) => one.key} label="Configuration" />`
-            : html`<p class="pad mid">Nothing: everything is as it comes.</p>`)}<//><//></section>
+            : html`<p class="pad mid">Nothing: everything is as it comes.</p>`)}<//><//></section>`}
         ${isAdmin.value && html`<${People} />`}
       </div>
       <div class="stack">
-        ${facts && html`<section class="cell"><div class="cell-h"><h2>Runtime now</h2></div><${Pairs} of=${[
-          ["State", html`<span class="row"><span class="ok-t"><${Mark} kind="ok" /></span>Serving
-            for ${span(since(facts.started_at))}</span>`],
+        ${facts && html`<section class="cell"><div class="cell-h"><h2>Runtime now</h2></div>
+          ${runtime.value && html`<${Phase} of=${runtime.value.phase} />`}<${Pairs} of=${[
+          ["Nodes", beat ? `${beat.nodes_up} of ${beat.nodes}` : "–"],
+          ["Storage", runtime.value?.serving && (beat?.max_storage ? `${bytes(beat.storage)} of ${bytes(beat.max_storage)}` : "–")],
+          ["Last change", last?.ended_at && html`<${Clock} at=${last.ended_at} as="date" />, <${Clock} at=${last.ended_at}
+            as="minute" />, took ${span(since(last.started_at, Date.parse(last.ended_at)))}`],
+          ["Running for", span(since(facts.started_at))],
           ["Server", html`<span class="mono">${facts.server_name}</span>`], ["Version", `Gust ${facts.version}`],
           ["JetStream", facts.jetstream.enabled ? html`<code>${facts.jetstream.store_dir}</code>`
             : `off${facts.jetstream.why_off ? `: ${facts.jetstream.why_off}` : ""}`],
-          ["File read", config.data?.loaded_at
+          ["File read", file && config.data?.loaded_at
             && html`<${Clock} at=${config.data.loaded_at} as="date" />, <${Clock}
               at=${config.data.loaded_at} /> ${zone()}`],
         ]} /></section>`}
-        <${Me} />
+        ${managed && html`<section class="cell"><div class="cell-h"><h2>Add a node</h2></div>
+          <p class="mid">Run this on another machine. It gets settings, accounts and users from here.</p>
+          <div class="act"><${JoinLine} /></div></section>`}
+        <${Me} /><${Endings} />
       </div></div>`;
 }
 

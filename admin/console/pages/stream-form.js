@@ -1,9 +1,9 @@
 // Create or edit a stream. One page, checked by the server while one types, reviewed before it happens.
 
 import { html, useEffect, useState } from "../vendor/preact.js";
-import { at, get, listen, pulse, system, useData, useList } from "../lib/api.js";
+import { at, get, listen, pulse, runtime, system, useData, useList } from "../lib/api.js";
 import { bytes, exactly, listed, plural, whole } from "../lib/format.js";
-import { Check, Field, Group, NumberSetting, Pick, Refusals, SIZES, SubjectInput, TIMES, TextSetting, subjectsFault,
+import { Check, Field, Group, MetadataSetting, NumberSetting, Pick, Refusals, SIZES, SubjectInput, TIMES, TextSetting, subjectsFault,
   useDraft } from "../lib/form.js";
 import { Mark, Meter, Pill, Subject } from "../lib/marks.js";
 import { Editor } from "../lib/editor.js";
@@ -20,7 +20,15 @@ const NEW = {
   allow_direct: true,
 };
 const nodes = () => pulse.value?.nodes ?? 1;
-const APP = "io.app.linked-app";
+// A stream with this in its metadata has the number of replicas of a managed cluster, also when that changes.
+const FOLLOWS = "io.gust.replicas";
+
+/** The part of a draft for a number of replicas; 0 is the cluster's. */
+function withReplicas(draft, n) {
+  const { [FOLLOWS]: _, ...metadata } = draft.metadata ?? {};
+  return n ? { num_replicas: n, metadata }
+    : { num_replicas: runtime.value.settings.replicas, metadata: { ...metadata, [FOLLOWS]: "default" } };
+}
 
 /** With `account` and `stream` it edits, else it creates; `?like=ACCOUNT/STREAM` begins with a copy. */
 export default function StreamForm({ account, stream, query }) {
@@ -36,7 +44,7 @@ export default function StreamForm({ account, stream, query }) {
     <${Loaded} load=${load} what="The stream" />`;
   if (stream) return html`<${Form} path=${path} account=${account} edits=${load.data} base=${load.data.config} />`;
   const base = like ? { ...load.data.config, name: "", subjects: [] } : { ...NEW,
-    num_replicas: nodes() >= 3 ? 3 : 1 };
+    ...(runtime.value?.settings ? withReplicas(NEW, 0) : { num_replicas: nodes() >= 3 ? 3 : 1 }) };
   return html`<${Form} path=${path} account=${query.account ?? like?.[0]} base=${base} />`;
 }
 
@@ -118,10 +126,6 @@ function Identity({ form, edits, account, accounts, pick, name, rename, badName,
   const { draft, set } = form;
   const [left, leave] = useState({});
   const taken = !edits && form.problem?.slug === "name-in-use" && form.problem.message;
-  const link = (event) => {
-    const { [APP]: _, ...rest } = draft.metadata ?? {};
-    set({ metadata: event.target.value ? { ...rest, [APP]: event.target.value } : rest });
-  };
   return html`<${Group} title="Identity" say="What the stream is called and which messages it keeps.">
     <div class="two">
       <${Field} label="Account" locked=${edits && "A stream stays in its account."}>${(is) => html`
@@ -144,9 +148,7 @@ function Identity({ form, edits, account, accounts, pick, name, rename, badName,
           onPick=${(subjects) => set({ subjects })} /></div>`}<//>
     <div class="two">
       <${TextSetting} form=${form} field="description" label="Description" optional nothing="" />
-      <${Field} label="Linked app" optional>${(is) => html`
-        <input type="text" value=${draft.metadata?.[APP] ?? ""} placeholder="shop-backend" ...${is}
-          onInput=${link} />`}<//>
+      <${MetadataSetting} form=${form} name="io.app.linked-app" label="Linked app" example="shop-backend" />
     </div><//>`;
 }
 
@@ -174,8 +176,9 @@ function Keeping({ form, edits }) {
       <${Pick} label="Storage" value=${draft.storage} options=${stores} onPick=${(storage) => set({ storage })}
         error=${form.complaint("storage")}
         hint=${draft.storage === "memory" ? "Gone after a restart of all its nodes." : "Survives restarts."} />
-      <${Pick} label="Replicas" value=${draft.num_replicas} options=${copies}
-        onPick=${(n) => set({ num_replicas: n })}
+      <${Pick} label="Replicas" value=${draft.metadata?.[FOLLOWS] ? 0 : draft.num_replicas}
+        options=${runtime.value?.settings ? [[0, "Cluster default"], ...copies] : copies}
+        onPick=${(n) => set(withReplicas(draft, n))}
         error=${form.complaint("num_replicas")} hint=${COPIES[draft.num_replicas]} />
     </div>
     <div class="two">

@@ -1,11 +1,12 @@
 // One stream: trouble first, then what moves, and at the right what is fixed.
 
 import { html, useState } from "../vendor/preact.js";
-import { at, call, mayChange, useData, useList } from "../lib/api.js";
+import { at, call, isOperator, mayChange, useData, useList } from "../lib/api.js";
+import { backUp } from "../lib/backup.js";
 import { Chart, total } from "../lib/chart.js";
 import { ago, bytes, percent, plural, rate, since, span, whole } from "../lib/format.js";
 import { Barb, Icon, Mark, Meter, Rate, Replicas, Subject } from "../lib/marks.js";
-import { Choice, Clock, Copy, Fact, Facts, Head, Loaded, More, Note, Pairs, ask, toast,
+import { Choice, Clock, Copy, Fact, Facts, Head, Loaded, More, Note, Pairs, ask, attempt, toast,
   useTitle } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { go, to } from "../lib/route.js";
@@ -31,6 +32,8 @@ function Detail({ load, path }) {
   return html`
     <${Head} path=${path} name=${name} acts=${html`
         <a class="btn" href=${to`messages?account=${account}&stream=${name}`}><${Icon} name="message" />Messages</a>
+        ${isOperator.value && config.storage === "file"
+          && html`<button class="btn" onClick=${() => backUp(stream)}><${Icon} name="down" />Back up</button>`}
         ${editable && html`<a class="btn" href=${to`streams/${account}/${name}/edit`}><${Icon} name="edit" />Edit</a>
           <${More} items=${[
             ["copy", "Create one like it", () => go(to`streams/new?like=${`${account}/${name}`}`)],
@@ -56,7 +59,7 @@ function Detail({ load, path }) {
             && html`<${SubjectTree} address=${`${address}/subjects`} messages=${state.messages} />`}
         </div>
         <div class="stack">
-          <${Places} stream=${stream} />
+          <${Places} stream=${stream} address=${address} reload=${load.reload} />
           <section class="cell"><div class="cell-h"><h2>Configuration</h2>
             <${Copy} text=${JSON.stringify(config, null, 2)} label="JSON" quiet /></div>
             <${Pairs} of=${[...facts(config), ["Created", html`<${Clock} at=${stream.created_at} as="date" />`]]} />
@@ -134,10 +137,19 @@ function Consumers({ stream }) {
 
 const standing = (replica) => (replica.leader ? "leader" : replica.current ? "current" : "behind");
 
-const Places = ({ stream }) => html`<section class="cell flush"><div class="cell-h"><h2>Replicas</h2>
+const stepDown = (stream, address, reload) => attempt("The leader stays", async () => {
+  await call("POST", `${address}/actions/stepdown`);
+  reload();
+  toast(`${stream.name} has another leader`);
+});
+
+const Places = ({ stream, address, reload }) => html`
+  <section class="cell flush"><div class="cell-h"><h2>Replicas</h2>
     <span class="small dim">
       ${stream.replicas.length > 1 ? `survives the loss of ${Math.floor((stream.replicas.length - 1) / 2)}`
-        : "the only copy"}</span></div>
+        : "the only copy"}</span>
+    ${stream.replicas.length > 1 && mayChange.value
+      && html`<button class="btn s" onClick=${() => stepDown(stream, address, reload)}>Step down</button>`}</div>
   <table aria-label="Replicas"><thead><tr><th>Node</th><th class="r">Behind</th></tr></thead>
     <tbody>${stream.replicas.toSorted((a, b) => b.leader - a.leader).map((one) => html`
     <tr key=${one.name}><td>

@@ -2,8 +2,9 @@
 
 import { html, useState } from "../vendor/preact.js";
 import { mayStore, system, useList } from "../lib/api.js";
+import { restore } from "../lib/backup.js";
 import { ago, bytes, plural, whole } from "../lib/format.js";
-import { Calm, Icon, Mark, Meter, Rate, Replicas, Subject } from "../lib/marks.js";
+import { Calm, Icon, Mark, Meter, Peers, Rate, Subject } from "../lib/marks.js";
 import { Head, NoStore, Void, useTitle } from "../lib/parts.js";
 import { Chip, Filter, Listing, NoMatch } from "../lib/table.js";
 import { refine, to } from "../lib/route.js";
@@ -45,9 +46,7 @@ const COLUMNS = [
   { title: "Consumers", sort: "consumers", cls: "r p3 off",
     cell: (s) => s.consumers || html`<span class="dim">0</span>` },
   { title: "Largest lag", label: "Lag", sort: "largest_lag", cls: "r", cell: (s) => lag(s.largest_lag) },
-  { title: "Replicas", cls: "ind p3 off",
-    cell: (s) => html`<${Replicas}
-      states=${Array.from({ length: s.replicas }, (_, i) => (i ? "current" : "leader"))} />` },
+  { title: "Replicas", cls: "ind p3 off", cell: (s) => html`<${Peers} of=${s} />` },
   { title: "Last message", sort: "last_at", cls: "r p3 mid off", cell: (s) => ago(s.last_at) },
 ];
 
@@ -96,7 +95,8 @@ export default function Streams({ query }) {
         A stream keeps the messages of the subjects you name, so that consumers can read them later and more than
         once. Without one, messages reach only those who listen at that moment.<//>`;
   return html`
-    <${Head} title="Streams" acts=${(narrowed || list?.items.length > 0) && create} />
+    <${Head} title="Streams" acts=${create && html`<button class="btn" onClick=${restore}>Restore</button>
+      ${(narrowed || list?.items.length > 0) && create}`} />
     <${Listing} load=${load} label="Streams" columns=${COLUMNS} rowKey=${(s) => `${s.account}/${s.name}`}
       order=${sort} onOrder=${(next) => refine({ sort: next })} tools=${tools} narrowed=${narrowed} none=${none}
       onMore=${() => setShown(shown + 200)}>Rates are averages over 10 s<//>`;
