@@ -198,6 +198,16 @@ impl Plane {
 
     /// All streams of the cluster now, or a moment ago. Numbers are those of their leaders.
     pub(crate) async fn look(&self) -> Arc<Snapshot> {
+        // The last look says nothing of now if a server came or went since.
+        let there = self
+            .control
+            .nodes()
+            .into_iter()
+            .map(|n| json!([n["id"], n["state"]]))
+            .collect::<Value>();
+        if std::mem::replace(&mut *self.there.lock(), there.clone()) != there {
+            self.tracker.forget();
+        }
         let all = async {
             let others = self.ask_others::<Vec<StreamFacts>>(&Question::Streams);
             let (own, (others, partial)) = tokio::join!(self.control.streams(), others);

@@ -80,6 +80,8 @@ pub struct Plane {
     pub accounts: Marks,
     /// Traffic of connections at the last look.
     pub connections: Marks,
+    /// The servers at the last look at the streams.
+    pub(crate) there: Mutex<Value>,
     pulse: Mutex<Pulse>,
     /// When the API was last used, ns.
     used: AtomicI64,
@@ -123,6 +125,7 @@ impl Plane {
             tracker: Tracker::default(),
             accounts: Marks::default(),
             connections: Marks::default(),
+            there: Mutex::default(),
             pulse: Mutex::default(),
             used: AtomicI64::new(0),
             requests: AtomicU64::new(0),

@@ -133,11 +133,17 @@ fn check(step: Step, nodes: &[Value], replicas: usize) -> Result<(), Halt> {
         Step::Listeners => fault("listen_fault"),
         Step::Accounts => fault("accounts_fault"),
         Step::Nodes if nodes.len() < replicas => Some(format!(
-            "{} of {replicas} nodes are here. Start the others with the command that Settings shows, or choose fewer replicas",
+            "{} of {replicas} nodes are here. Start the others with the join command, or choose fewer replicas",
             nodes.len()
         )),
         Step::Nodes if nodes.windows(2).any(|two| two[0]["version"] != two[1]["version"]) => {
             Some("The nodes run different versions: finish the upgrade".to_owned())
+        }
+        // Until they vote the cluster still depends on its first node.
+        Step::Nodes if nodes.iter().filter(|n| n["votes"] == true).count() < replicas.min(3) => {
+            return Err(Halt::Trouble(
+                "Fewer than three nodes have a vote: see Cluster for one that is away".to_owned(),
+            ));
         }
         _ => None,
     };

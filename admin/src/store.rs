@@ -35,6 +35,8 @@ pub type Changes = BTreeMap<String, Option<String>>;
 pub trait Registry: Send + Sync + 'static {
     /// Their revision, and whether the registry has a leader; `None`: JetStream is off.
     fn revision(&self) -> Option<(u64, bool)>;
+    /// Whether the level of the cluster has documents: older versions would not apply a write.
+    fn is_writable(&self) -> bool;
     /// All of them, with their revision.
     fn read(&self) -> Option<(u64, Texts)>;
     /// Writes on top of the revision `after`. False: another write came first. An error says why
@@ -105,7 +107,7 @@ impl Store {
     pub async fn import(&self) {
         let state = self.state();
         let has_some = state.revision > 0 || !state.users.is_empty() || !state.tokens.is_empty();
-        if has_some && self.registry.revision() == Some((0, true)) {
+        if has_some && self.registry.is_writable() && self.registry.revision() == Some((0, true)) {
             // What fails is tried with the next call.
             let _ = self.change(|_| Ok(())).await;
         }
@@ -124,7 +126,8 @@ impl Store {
                 return self.change_in_memory(f);
             };
             let old = self.state();
-            if !is_led || (revision > 0 && revision != old.revision) {
+            if !is_led || !self.registry.is_writable() || (revision > 0 && revision != old.revision)
+            {
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
@@ -144,6 +147,12 @@ impl Store {
                     return Err(Problem::new(Kind::NoQuorum, detail));
                 }
             }
+        }
+        if !self.registry.is_writable()
+            && self.registry.revision().is_some_and(|(_, is_led)| is_led)
+        {
+            let detail = "Nothing was changed: this needs level 2 of the cluster. Upgrade all servers, then see gust cluster level";
+            return Err(Problem::new(Kind::Prerequisite, detail));
         }
         let detail = "Nothing was changed: the cluster has no leader. Logins still work; bring a majority of the nodes back";
         Err(Problem::new(Kind::NoQuorum, detail).retry_after(5))

@@ -17,7 +17,7 @@ const TITLES = { enable: "Messaging is being set up", update: "The new settings 
   disable: "Messaging is being removed" };
 const MARKS = { done: "done", running: "busy", waiting: "warn", failed: "bad", open: "off" };
 
-export const Phase = ({ of }) => html`<div><${Pill} kind=${PHASES[of][0]} box>${PHASES[of][1]}<//></div>`;
+export const Phase = ({ of }) => html`<div class="phase"><${Pill} kind=${PHASES[of][0]} box>${PHASES[of][1]}<//></div>`;
 
 /** The command that starts another node. */
 export function JoinLine() {

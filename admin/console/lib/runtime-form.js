@@ -80,7 +80,7 @@ const disable = () => attempt("Not possible", async () => {
     body: "Everything below is removed on all nodes. Console users and the audit list stay. To keep a stream, back it "
       + "up on its page first.",
     impact: [["Accounts", count("accounts")], ["Streams", count("streams")],
-      ["Messages", `${whole(impact.messages)}, ${bytes(impact.bytes)}`], ["Consumers", whole(impact.consumers)],
+      ["Messages", whole(impact.messages)], ["Size", bytes(impact.bytes)], ["Consumers", whole(impact.consumers)],
       ["Connected clients, cut off", whole(impact.connections)]],
     onYes: async () => {
       runtime.value = await call("POST", "runtime/actions/disable", { query: { confirm: cluster } });

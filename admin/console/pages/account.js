@@ -60,11 +60,11 @@ function Account({ name }) {
       <${Facts} label="Use">
         <${Fact} label="Connections" value=${whole(a.connections)}
           unit=${a.max_connections != null && `of ${whole(a.max_connections)}`}
-          note=${`${whole(a.subscriptions)} subscriptions`} />
+          note=${plural(a.subscriptions, "subscription")} />
         <${Fact} label="In" value=${rate(a.in_msgs_per_s)} unit="/s" note="published" />
         <${Fact} label="Out" value=${rate(a.out_msgs_per_s)} unit="/s" note="delivered" />
         <${Fact} label="Streams" value=${whole(a.streams)}
-          unit=${a.max_streams != null && `of ${whole(a.max_streams)}`} note=${`${whole(a.consumers)} consumers`} />
+          unit=${a.max_streams != null && `of ${whole(a.max_streams)}`} note=${plural(a.consumers, "consumer")} />
         <${Fact} label="Storage" value=${bytes(a.storage)} unit=${a.max_storage > 0 && `of ${bytes(a.max_storage)}`}
           note=${a.max_storage > 0 ? html`<${Meter} value=${(a.storage / a.max_storage) * 100} wide />`
             : "no limit"} />

@@ -114,7 +114,12 @@ pub fn nodes(server: &Server, progress: &Progress) -> Vec<Value> {
     };
     let leader = js.as_ref().and_then(|js| name_of(js.assets.leader()));
     let recorded = js.as_ref().map(|js| js.assets.servers()).unwrap_or_default();
-    let voters: Vec<String> = recorded.iter().map(|s| s.name.clone()).collect();
+    let group = js.as_ref().map(|js| js.assets.condition()).unwrap_or_default();
+    let mut voters: Vec<u64> = group.others.iter().filter(|o| o.votes).map(|o| o.id).collect();
+    if voters.len() < group.voters {
+        voters.push(group.me);
+    }
+    let voters: Vec<String> = voters.into_iter().filter_map(name_of).collect();
     let row = |name: &String, state: &str| {
         json!({
             "name": name, "is_self": *name == server.name, "state": state, "votes": voters.contains(name),

@@ -71,7 +71,12 @@ impl Target for Local {
         body: &[u8],
     ) -> Result<Vec<u8>, String> {
         let (subject, payload) = (subject.to_owned().into(), Bytes::copy_from_slice(body));
-        let request = Message { subject, headers: Bytes::copy_from_slice(headers), payload };
+        let request = Message {
+            subject,
+            headers: Bytes::copy_from_slice(headers),
+            payload,
+            ..Message::default()
+        };
         let wait_ms = WAIT.as_millis() as u64;
         match self.runtime.block_on(messages::ask(&self.server, account, request, wait_ms)) {
             Ok(answer) => Ok(answer.payload.into()),

@@ -61,7 +61,10 @@ impl Applier {
     /// Adds the accounts of a store that was just recovered. Clients will be accepted on `main`.
     pub fn new(server: &Arc<Server>, cli: &CliOptions, main: &Handle) -> Result<Arc<Self>, String> {
         let directory = server.jetstream.get().map(|js| Path::new(&js.store_dir).join("meta"));
-        let documents = Box::new(registry::Documents(Arc::downgrade(server)));
+        let documents = Box::new(registry::Documents {
+            server: Arc::downgrade(server),
+            is_managed: cli.flags.serve.is_some(),
+        });
         let store = Arc::new(Store::open(documents, directory.as_deref()));
         let node = match cli.flags.serve.as_ref().map(node::file) {
             Some(file) => {

@@ -12,22 +12,32 @@ use gust_jetstream::registry::documents::Write;
 use std::sync::Weak;
 
 /// Those of this server.
-pub struct Documents(pub Weak<Server>);
+pub struct Documents {
+    /// The server.
+    pub server: Weak<Server>,
+    /// It is a managed node: all versions that can be one have documents.
+    pub is_managed: bool,
+}
 
 impl Registry for Documents {
     fn revision(&self) -> Option<(u64, bool)> {
-        let js = self.0.upgrade()?.jetstream.get()?;
+        let js = self.server.upgrade()?.jetstream.get()?;
         Some((js.assets.documents().revision, js.cluster.is_none() || js.assets.leader() > 0))
     }
 
+    fn is_writable(&self) -> bool {
+        let js = self.server.upgrade().and_then(|server| server.jetstream.get());
+        self.is_managed || js.is_some_and(|js| js.cluster.is_none() || js.assets.level() >= 2)
+    }
+
     fn read(&self) -> Option<(u64, Texts)> {
-        let documents = self.0.upgrade()?.jetstream.get()?.assets.documents();
+        let documents = self.server.upgrade()?.jetstream.get()?.assets.documents();
         Some((documents.revision, documents.texts.clone()))
     }
 
     fn write(&self, after: u64, texts: Changes) -> Later<'_, Result<bool, String>> {
         Box::pin(async move {
-            let server = self.0.upgrade().ok_or("the server stops")?;
+            let server = self.server.upgrade().ok_or("the server stops")?;
             let js = server.jetstream.get().ok_or("JetStream was turned off")?;
             let id = u64::from_le_bytes(clock::secret());
             let change = AssetChange::Written(Write { after, id, texts });

@@ -14,7 +14,6 @@ use gust_admin::query::Query;
 use gust_jetstream::stream::is_public;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 /// Streams, and consumers, that get series of their own. The rest is counted.
 const MAX_OBJECTS: usize = 20_000;
@@ -219,15 +218,10 @@ async fn jetstream(server: &Server, js: &JetStream, prefix: &str, all: bool, e: 
 
 fn per_account(server: &Server, prefix: &str, of_server: &[(&str, &str)], e: &mut Exposition) {
     let used = |a: Arc<crate::account::AccountState>| {
-        let (used, limits) = (&a.jetstream, a.jetstream.limits()?);
+        let (used, limits) = (&a.jetstream.used, a.jetstream.limits()?);
         Some((
             a.name.clone(),
-            [
-                used.memory.load(Relaxed),
-                used.storage.load(Relaxed),
-                limits.max_memory,
-                limits.max_store,
-            ],
+            [used.total(true), used.total(false), limits.max_memory, limits.max_store],
         ))
     };
     let accounts: Vec<_> = server.accounts.all().into_iter().filter_map(used).collect();

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The highest level that this version understands. A leader writes only records that the level of
-/// its cluster has. Level 2 brought [`ClusterChange`] and `Abandoned`.
+/// its cluster has. Level 2 brought [`ClusterChange`], `Abandoned` and `Written`.
 pub const LEVEL: u32 = 2;
 
 /// A change of the cluster itself. Servers are named by their replicas of the registry.
