@@ -155,7 +155,8 @@ impl Eq for Named {}
 /// See the module documentation.
 #[derive(Debug, Default)]
 pub struct Registry {
-    streams: BTreeMap<u64, Asset>,
+    // Boxed: groups come in ascending order, which leaves the nodes of the map half empty.
+    streams: BTreeMap<u64, Box<Asset>>,
     names: BTreeMap<String, BTreeSet<Named>>,
     /// Subjects of the streams of each account.
     subjects: BTreeMap<String, OverlapSet>,
@@ -200,7 +201,7 @@ impl Registry {
 
     /// What is durable: everything up to [`Registry::index`], nothing else.
     pub fn snapshot(&self) -> Snapshot {
-        let kept = self.streams.values().filter(|a| !a.ends()).map(Asset::record);
+        let kept = self.all().filter(|a| !a.ends()).map(Asset::record);
         Snapshot {
             index: self.index,
             term: self.term,
@@ -360,7 +361,7 @@ impl Registry {
     /// Sets the configuration of a stream whose own log, or memory, knows it best.
     pub fn set_config(&mut self, group: u64, config: Arc<StreamConfig>) {
         self.held.remove(&group);
-        if let Some(asset) = self.streams.get(&group) {
+        if let Some(asset) = self.get(group) {
             self.insert(Asset { config, ..asset.clone() });
         }
     }
@@ -414,18 +415,18 @@ impl Registry {
 
     /// The stream of that name.
     pub fn find(&self, account: &str, stream: &str) -> Option<&Asset> {
-        self.streams.get(&self.names.get(account)?.get(stream)?.group)
+        self.get(self.names.get(account)?.get(stream)?.group)
     }
 
     /// The stream of that group.
     pub fn get(&self, group: u64) -> Option<&Asset> {
-        self.streams.get(&group)
+        self.streams.get(&group).map(|asset| &**asset)
     }
 
     /// Streams of an account, by name.
     pub fn of_account(&self, account: &str) -> impl Iterator<Item = &Asset> {
         let names = self.names.get(account).into_iter().flatten();
-        names.filter_map(|named| self.streams.get(&named.group))
+        names.filter_map(|named| self.get(named.group))
     }
 
     /// How many streams an account has.
@@ -435,7 +436,7 @@ impl Registry {
 
     /// All streams, by group.
     pub fn all(&self) -> impl Iterator<Item = &Asset> {
-        self.streams.values()
+        self.streams.values().map(|asset| &**asset)
     }
 
     /// Whether a subject of a stream of `account` overlaps `subject`; streams being made
@@ -459,7 +460,7 @@ impl Registry {
         let groups: BTreeSet<u64> = self.bounded.iter().chain(self.held.keys()).copied().collect();
         let each = groups.iter().map(|group| {
             let soon = self.held.get(group).map_or(0, bytes);
-            self.streams.get(group).map_or(0, bytes).max(soon)
+            self.get(*group).map_or(0, bytes).max(soon)
         });
         each.fold(0, i64::saturating_add)
     }
@@ -471,7 +472,7 @@ impl Registry {
 
     fn members_mut(&mut self, group: u64) -> Option<Members<'_>> {
         if let Some(asset) = self.streams.get_mut(&group) {
-            let Asset { members: there, wanted, leaving, .. } = asset;
+            let Asset { members: there, wanted, leaving, .. } = &mut **asset;
             return Some(Members { there, wanted, leaving });
         }
         let record = &mut self.unserved.get_mut(&group)?.record;
@@ -509,7 +510,7 @@ impl Registry {
         names.replace(Named { config: asset.config.clone(), group });
         let subjects = self.subjects.entry(asset.account.clone()).or_default();
         asset.config.subjects.iter().for_each(|s| subjects.insert(s.as_bytes()));
-        if let Some(old) = self.streams.insert(group, asset) {
+        if let Some(old) = self.streams.insert(group, Box::new(asset)) {
             self.forget_subjects(&old);
         }
         self.note_bound(group);
@@ -549,7 +550,7 @@ impl Registry {
     }
 
     fn take(&mut self, group: u64) -> Option<Asset> {
-        let asset = self.streams.remove(&group)?;
+        let asset = *self.streams.remove(&group)?;
         self.forget_subjects(&asset);
         self.note_bound(group);
         if let Some(names) = self.names.get_mut(&asset.account) {

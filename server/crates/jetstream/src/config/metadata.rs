@@ -7,10 +7,17 @@
 use crate::json::{JsonEmpty, JsonError, JsonRead, Reader};
 use serde::{Serialize, Serializer};
 use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
 
 /// See the module documentation.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Metadata(Box<[(Box<str>, Box<str>)]>);
+pub struct Metadata(Arc<[Pair]>);
+
+type Pair = (Box<str>, Box<str>);
+
+/// What most have, and share.
+static USUAL: LazyLock<Arc<[Pair]>> =
+    LazyLock::new(|| [(super::level::REQUIRED_LEVEL.into(), "0".into())].into());
 
 impl Metadata {
     /// The value of a key.
@@ -27,7 +34,7 @@ impl Metadata {
     /// Sets the value of a key.
     pub fn insert(&mut self, key: &str, value: &str) {
         match self.find(key) {
-            Ok(at) => self.0[at].1 = value.into(),
+            Ok(at) => self.change(|all| all[at].1 = value.into()),
             Err(at) => self.change(|all| all.insert(at, (key.into(), value.into()))),
         }
     }
@@ -45,10 +52,14 @@ impl Metadata {
         self.0.binary_search_by(|(known, _)| (**known).cmp(key))
     }
 
-    fn change(&mut self, f: impl FnOnce(&mut Vec<(Box<str>, Box<str>)>)) {
-        let mut all = std::mem::take(&mut self.0).into_vec();
+    fn change(&mut self, f: impl FnOnce(&mut Vec<Pair>)) {
+        let mut all = self.0.to_vec();
         f(&mut all);
-        self.0 = all.into_boxed_slice();
+        self.set(all);
+    }
+
+    fn set(&mut self, all: Vec<Pair>) {
+        self.0 = if all == **USUAL { USUAL.clone() } else { all.into() };
     }
 }
 
@@ -64,7 +75,7 @@ impl JsonRead for Metadata {
         let known = self.iter().map(|(key, value)| (key.to_owned(), value.to_owned()));
         let mut all: BTreeMap<String, String> = known.collect();
         all.read(r)?;
-        self.0 = all.into_iter().map(|(key, value)| (key.into(), value.into())).collect();
+        self.set(all.into_iter().map(|(key, value)| (key.into(), value.into())).collect());
         Ok(())
     }
 

@@ -32,7 +32,7 @@ impl Registry {
         {
             self.add(record);
         }
-        self.streams.get(&group).filter(|_| !self.unserved.contains_key(&group)).cloned()
+        self.get(group).filter(|_| !self.unserved.contains_key(&group)).cloned()
     }
 
     /// Streams that this server has and does not serve.

@@ -47,7 +47,7 @@ impl Registry {
         if let Some(unserved) = self.unserved.get_mut(&group) {
             unserved.record.config.clone_from(&config);
         }
-        if let Some(asset) = self.streams.get_mut(&group) {
+        if let Some(asset) = self.get(group) {
             let record = AssetRecord { config, ..asset.record() };
             match record.read_config() {
                 Ok(config) => {
