@@ -132,7 +132,9 @@ impl Plane {
         let ask = |node: &Value| {
             let name = node["name"].as_str().unwrap_or_default().to_owned();
             let (control, question, to) = (self.control.clone(), question.clone(), name.clone());
-            (name, tokio::spawn(async move { control.ask_peer(&to, question, GATHER).await }))
+            // A frozen server would slow down every page.
+            let wait = if node["state"] == "gone" { GATHER / 10 } else { GATHER };
+            (name, tokio::spawn(async move { control.ask_peer(&to, question, wait).await }))
         };
         let asked: Vec<_> = self.control.nodes().iter().skip(1).map(ask).collect();
         let (mut answers, mut partial) = (Vec::new(), Vec::new());

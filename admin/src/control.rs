@@ -81,6 +81,8 @@ pub trait Control: Send + Sync + 'static {
     fn kick(&self, cid: u64) -> bool;
     /// What is well and what is not.
     fn health(&self) -> Later<'_, Vec<Signal>>;
+    /// What `gust doctor` finds, as `GET /alerts` shows it.
+    fn findings(&self) -> Vec<Value>;
     /// The servers of the cluster, this one first, as `GET /nodes` shows them.
     fn nodes(&self) -> Vec<Value>;
     /// Settings that differ from the defaults, as `GET /config` shows them.
@@ -146,6 +148,8 @@ pub struct Sample {
     pub disk_free: u64,
     /// Starts with this store.
     pub boots: u64,
+    /// New leaders that its replicas have seen since the start.
+    pub elections: u64,
     /// Deliveries besides the first, since the start.
     pub redeliveries: u64,
     /// Count and ns of publishes, of acknowledgements and of syncs since the start.

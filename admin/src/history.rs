@@ -25,7 +25,7 @@ const COARSE_ROWS: usize = 30 * 288;
 const MAX_POINTS: usize = 720;
 
 /// What is kept: id, title and unit.
-pub const METRICS: [(&str, &str, &str); 26] = [
+pub const METRICS: [(&str, &str, &str); 27] = [
     ("cpu_pct", "CPU", "pct"),
     ("memory", "Memory", "bytes"),
     ("connections", "Connections", "count"),
@@ -52,6 +52,7 @@ pub const METRICS: [(&str, &str, &str); 26] = [
     ("leaderless", "Streams without a leader", "count"),
     ("disk_free", "Disk free", "bytes"),
     ("boots", "Starts", "count"),
+    ("leader_changes", "Leader changes seen", "count"),
 ];
 /// Of these, the one that is a count of events and adds up.
 const SUMMED: usize = 8;
@@ -111,6 +112,7 @@ pub fn row(before: &Sample, now: &Sample, snapshot: &Snapshot, node: &str) -> Ro
         led_by(None).count() as f32,
         now.disk_free as f32,
         now.boots as f32,
+        now.elections as f32,
     ]
 }
 

@@ -108,13 +108,15 @@ impl Problem {
         let detail = error["description"].as_str().unwrap_or("no reason given");
         let kind = match (code, err_code) {
             (Some(404), _) => Kind::NotFound,
+            (_, Some(10057)) if detail == "no message found" => Kind::NotFound,
             // Stream and consumer names in use.
             (_, Some(10058 | 10148)) => Kind::NameInUse,
             _ => Kind::JetStream,
         };
         let status = code.and_then(|c| u16::try_from(c).ok()).filter(|c| (400..600).contains(c));
         let mut problem = Self::new(kind, detail);
-        if kind == Kind::JetStream {
+        // JetStream says 500 also of most that is wrong with a request.
+        if kind == Kind::JetStream && status != Some(500) {
             problem.status = status.unwrap_or(problem.status);
         }
         problem.js_code = err_code;

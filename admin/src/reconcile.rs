@@ -102,7 +102,8 @@ async fn attempt(
     step: Step,
 ) -> Result<(), Halt> {
     let mut nodes = plane.nodes().await;
-    nodes.retain(|node| node["state"] == "ok");
+    // One that was removed may still run, without a store.
+    nodes.retain(|node| node["state"] == "ok" && !node["max_storage"].is_null());
     let replicas = state.runtime.settings.as_ref().map_or(0, |s| s.replicas);
     // What earlier steps found has to hold still: nodes come and go meanwhile.
     for (earlier, _) in operation.kind.steps().iter().take(operation.done.len() + 1) {

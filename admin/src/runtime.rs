@@ -127,6 +127,8 @@ pub(crate) struct Operation {
     pub kind: Change,
     /// When it was asked for, ns.
     pub started: i64,
+    /// The settings before it.
+    pub before: Option<Settings>,
     /// When each finished step ended, ns.
     pub done: Vec<i64>,
     /// What the next step waits for, with the remedy.
@@ -182,12 +184,13 @@ impl Runtime {
             Some(_) if self.is_serving() => Change::Update,
             Some(_) => Change::Enable,
         };
-        self.settings = settings;
+        let before = std::mem::replace(&mut self.settings, settings);
         let id = self.operations.last().map_or(1, |o| o.id + 1);
         self.operations.push(Operation {
             id,
             kind,
             started: now,
+            before,
             done: Vec::new(),
             waiting: None,
             error: None,

@@ -92,6 +92,11 @@ impl Store {
         current.0.clone()
     }
 
+    /// Whether the state came from a registry that this server no longer follows.
+    pub fn is_frozen(&self) -> bool {
+        self.registry.revision().is_none() && self.state().revision > 0
+    }
+
     /// Writes the copy. Waits for the disk; one at a time.
     pub fn keep_copy(&self) {
         let state = self.state();

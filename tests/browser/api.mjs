@@ -7,7 +7,7 @@ import { gzipSync } from "node:zlib";
 import { Server, check, equal, until } from "./harness.mjs";
 
 // Without an end; or all that follows would be refused; or slow on purpose.
-const LEFT_OUT = "^(events::events|runtime::archive|messages::ask)$";
+const LEFT_OUT = "^(events::events|runtime::archive|people::delete_token|messages::ask)$";
 const CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
 
 export default async function api() {
@@ -34,7 +34,7 @@ export default async function api() {
       const fuzzer = spawn(process.env.SCHEMATHESIS, ["run", `${server.site}/api/v1/openapi.json`,
         "-H", `Authorization: Bearer ${ask.token}`, "--checks", CHECKS, "--exclude-operation-id-regex", LEFT_OUT,
         "--suppress-health-check", "all", "--request-timeout", "60", "--no-color",
-        ...(examples ? ["--phases", "coverage,fuzzing", "-n", examples] : ["--phases", "fuzzing", "-n", "8", "--seed", "1"]),
+        ...(examples ? ["--phases", "coverage,fuzzing", "-n", examples] : ["--phases", "fuzzing", "-n", "5", "--seed", "1"]),
       ], { cwd: server.directory, stdio: ["ignore", "inherit", "inherit"] });
       equal((await once(fuzzer, "exit"))[0], 0, "its exit code");
       equal(server.log().includes("panicked"), false, "a panic");

@@ -30,6 +30,10 @@ export function JoinLine() {
 
 const retry = () => attempt("Not retried", async () => { runtime.value = await call("POST", "runtime/actions/retry"); });
 
+const cancel = (id) => attempt("Not cancelled", async () => {
+  runtime.value = await call("POST", `operations/${id}/actions/cancel`);
+});
+
 export function Lifecycle() {
   const it = runtime.value?.operation;
   if (!it || it.ended_at) return null;
@@ -46,6 +50,8 @@ export function Lifecycle() {
       <div class="bar-row"><div class=${`prog ${PHASES[it.phase][0]}`} role="progressbar" aria-label=${title}
         aria-valuenow=${it.percent} aria-valuemin="0" aria-valuemax="100"><i style=${{ width: `${it.percent}%` }}></i></div>
         <b>${it.percent} %</b><span class="dim small">${span(Math.max(1, since(it.started_at)))}</span></div>
+      ${it.kind === "update" && it.waiting_for && mayChange.value
+        && html`<div><button class="btn s" onClick=${() => cancel(it.id)}>Cancel the change</button></div>`}
       ${it.error && html`<div class="row">
         ${mayChange.value && html`<button class="btn pri" onClick=${retry}><${Icon} name="retry" />Retry</button>`}
         <a class="btn" href=${to`logs?level=WRN`}>Logs</a></div>`}</div>

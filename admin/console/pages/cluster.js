@@ -4,7 +4,7 @@ import { html } from "../vendor/preact.js";
 import { at, call, isAdmin, mayChange, system, useData, useList } from "../lib/api.js";
 import { bytes, listed, percent, plural, since, span, whole } from "../lib/format.js";
 import { Mark, Meter, Peers, Pill } from "../lib/marks.js";
-import { Copy, Head, Loaded, Pairs, ask, toast, useTitle } from "../lib/parts.js";
+import { Copy, Head, Loaded, More, Pairs, ask, toast, useTitle } from "../lib/parts.js";
 import { Scroll, Table } from "../lib/table.js";
 import { to } from "../lib/route.js";
 
@@ -34,12 +34,12 @@ function Action({ node: { name, state, leads }, reload }) {
   });
   const remove = () => ask({
     title: `Remove ${name} from the cluster?`, word: name, keep: "Keep it", yes: "Remove node", danger: true,
-    body: "For a node that will not come back: its data directory is never let in again.",
+    body: state === "gone" ? "For a node that will not come back. What only it has stored is not served any more."
+      : "Its streams move to the other nodes first, which Alerts shows. Then you can stop it.",
     onYes: () => act("remove", { confirm: name }),
   });
-  return state === "gone"
-    ? isAdmin.value && html`<button class="btn s danger" onClick=${remove}>Remove</button>`
-    : html`<button class="btn s" onClick=${drain}>Drain</button>`;
+  return html`<span class="row end">${state !== "gone" && html`<button class="btn s" onClick=${drain}>Drain</button>`}
+    ${isAdmin.value && html`<${More} items=${[["trash", "Remove from the cluster", remove]]} />`}</span>`;
 }
 
 const COLUMNS = [
@@ -105,7 +105,7 @@ export default function Cluster() {
   const [title, say] = load.data ? verdict(load.data.items) : ["Cluster", null];
   const many = load.data?.items.length > 1;
   const columns = many && mayChange.value ? [...COLUMNS, { title: html`<span class="sr">Action</span>`, label: "",
-    cls: "r bare", cell: (node) => html`<${Action} node=${node} reload=${load.reload} />` }] : COLUMNS;
+    cls: "r wide", cell: (node) => html`<${Action} node=${node} reload=${load.reload} />` }] : COLUMNS;
   return html`<${Head} title=${title} say=${say} />
     <div class="sheet"><section class="cell flush">
       <div class="cell-h"><h2>Nodes</h2>

@@ -105,10 +105,11 @@ endpoints! {
     POST "/runtime/actions/unarchive" OPERATOR, runtime::unarchive, true, "Takes changes again";
     POST "/runtime/join/actions/reveal" ADMIN, runtime::join, false, "The command that adds a node, with the token";
     GET "/operations/{id}" VIEWER, runtime::operation, false, "An operation with its steps";
+    POST "/operations/{id}/actions/cancel" OPERATOR, runtime::cancel, true, "Goes back to the settings before an update";
     GET "/nodes" VIEWER, nodes::list, false, "The servers of the cluster, and whether each may restart";
     POST "/nodes/{n}/actions/stepdown" OPERATOR, nodes::step_down, true, "Has another server lead the cluster";
     POST "/nodes/{n}/actions/drain" OPERATOR, nodes::drain, true, "Has others lead all that it leads";
-    POST "/nodes/{n}/actions/remove" ADMIN, nodes::remove, true, "Takes a server that is gone out of the cluster";
+    POST "/nodes/{n}/actions/remove" ADMIN, nodes::remove, true, "Takes a server out of the cluster";
     GET "/raft/groups" VIEWER, nodes::groups, false, "Leader and replicas of each stream";
     GET "/alerts" VIEWER, server::alerts, false, "What needs a person";
     GET "/alerts/rules.yaml" VIEWER, server::rules, false, "Alert rules for Prometheus";

@@ -166,11 +166,12 @@ pub async fn drain(call: Call) -> Outcome {
 pub async fn remove(call: Call) -> Outcome {
     let (name, node) = node(&call)?;
     confirmed(&call, name)?;
-    if node["state"] != "gone" {
-        return Err(Problem::new(
-            Kind::Prerequisite,
-            format!("{name} is running: move its replicas and stop it first"),
-        ));
+    let wanted = call.plane.store.state().runtime.settings.as_ref().map_or(0, |s| s.replicas);
+    let running = call.plane.control.nodes().iter().filter(|n| n["state"] == "ok").count();
+    if node["state"] == "ok" && running <= wanted {
+        let detail =
+            format!("The settings want {wanted} replicas: choose fewer, or add a node first");
+        return Err(Problem::new(Kind::Prerequisite, detail));
     }
     if call.is_rehearsal() {
         return would("node", name.into(), Value::Null);

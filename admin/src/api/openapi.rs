@@ -99,8 +99,7 @@ fn operation(endpoint: &Endpoint) -> Value {
 /// What the body of a request has.
 fn schema(endpoint: &str) -> Value {
     let Some(fields) = body(endpoint) else {
-        // A configuration, as JetStream knows it.
-        return json!({ "type": "object" });
+        return configuration(endpoint);
     };
     let needed: Vec<&str> = fields.iter().filter(|(.., n)| *n).map(|(name, ..)| *name).collect();
     let mut properties = Map::new();
@@ -118,6 +117,40 @@ fn schema(endpoint: &str) -> Value {
         "type": "object", "required": needed, "properties": properties,
         "additionalProperties": false,
     })
+}
+
+/// A configuration as JetStream knows it, with the fields of the console's forms.
+fn configuration(endpoint: &str) -> Value {
+    let texts = json!({ "type": "array", "items": { "type": "string" } });
+    let (mut properties, numbers, flags) = match endpoint {
+        "streams::put" => (
+            json!({
+                "subjects": texts, "retention": { "enum": ["limits", "interest", "workqueue"] },
+                "storage": { "enum": ["file", "memory"] }, "discard": { "enum": ["old", "new"] },
+                "compression": { "enum": ["none", "s2"] }, "metadata": { "type": "object" },
+            }),
+            "num_replicas max_age max_bytes max_msgs max_msg_size duplicate_window",
+            "allow_direct deny_delete deny_purge",
+        ),
+        "consumers::put" => (
+            json!({
+                "durable_name": { "type": "string" }, "deliver_subject": { "type": "string" },
+                "filter_subjects": texts, "ack_policy": { "type": "string" },
+                "deliver_policy": { "type": "string" }, "metadata": { "type": "object" },
+            }),
+            "ack_wait max_deliver max_ack_pending max_waiting max_batch max_expires",
+            "headers_only",
+        ),
+        _ => (
+            json!({ "config": configuration("streams::put"), "state": { "type": "object" } }),
+            "",
+            "",
+        ),
+    };
+    for (names, kind) in [(numbers, "integer"), (flags, "boolean")] {
+        names.split_whitespace().for_each(|name| properties[name] = json!({ "type": kind }));
+    }
+    json!({ "type": "object", "properties": properties })
 }
 
 /// Name, type, and whether it is needed.

@@ -8,7 +8,7 @@ use crate::audit::Entry;
 use crate::credential::Credential;
 use crate::http::header::{HeaderValue, LOCATION};
 use crate::problem::{Kind, Problem};
-use crate::runtime::{Operation, Runtime, Settings};
+use crate::runtime::{Change, Operation, Runtime, Settings};
 use crate::state::{Account, DEFAULT_ACCOUNT, State};
 use crate::time::{now, written};
 use serde::Deserialize;
@@ -287,6 +287,29 @@ pub async fn retry(call: Call) -> Outcome {
         &call,
         "retry",
         "Retried the operation that failed",
+        Review { changes, ..Review::default() },
+    )
+}
+
+/// `POST /operations/{id}/actions/cancel`
+pub async fn cancel(call: Call) -> Outcome {
+    managed(&call)?;
+    let id = &call.params[0];
+    let change = |state: &mut State| {
+        let update =
+            state.runtime.running().filter(|o| id.parse() == Ok(o.id) && o.kind == Change::Update);
+        let refusal =
+            || Problem::new(Kind::Prerequisite, format!("{id} is no update that is under way"));
+        let before = update.and_then(|o| o.before.clone()).ok_or_else(refusal)?;
+        let changes = changed(&json!(state.runtime.settings), &json!(before));
+        state.runtime.begin(Some(before), now());
+        Ok(changes)
+    };
+    let changes = call.change(change).await?;
+    accepted(
+        &call,
+        "cancel",
+        "Cancelled a change of the settings",
         Review { changes, ..Review::default() },
     )
 }

@@ -11,6 +11,7 @@ use crate::problem::Problem;
 use crate::time::{now, written};
 use crate::tracker::Snapshot;
 use serde_json::{Value, json};
+use std::collections::HashSet;
 
 /// Items a health signal lists.
 const ITEMS: usize = 20;
@@ -183,7 +184,16 @@ fn over_thresholds(c: &ConsumerFacts) -> impl Iterator<Item = (&str, String)> {
 /// `GET /alerts`
 pub async fn alerts(call: Call) -> Outcome {
     let snapshot = call.look().await;
-    let mut items = found(&snapshot);
+    let mut items = call.plane.control.findings();
+    // The doctor says the same of these streams, with the cause.
+    let named: HashSet<_> =
+        items.iter().map(|i| format!("{}{}", i["account"], i["stream"])).collect();
+    let is_news = |i: &Value| {
+        let id = i["id"].as_str().unwrap_or_default();
+        !(id.starts_with("fault:") || id.starts_with("replica_behind:"))
+            || !named.contains(&format!("{}{}", i["account"], i["stream"]))
+    };
+    items.extend(found(&snapshot).into_iter().filter(is_news));
     for signal in signals(&call, &snapshot).await {
         if signal.state == "bad" && signal.id != "stream_leaders" {
             let text = signal.items.first().map_or(&signal.text, |(.., text)| text);

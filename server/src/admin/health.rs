@@ -5,6 +5,7 @@ use crate::jetstream;
 use crate::monitor::healthz::Options;
 use crate::server::Server;
 use gust_admin::control::Signal;
+use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -27,6 +28,21 @@ pub async fn signals(server: &Arc<Server>, fault: Option<String>) -> Vec<Signal>
         store(server, js.as_deref(), &reasons),
         streams(js.as_deref(), &reasons),
     ]
+}
+
+/// What the doctor finds, as alerts.
+pub fn findings(server: &Server) -> Vec<Value> {
+    let found = jetstream::watch::report(server).findings.into_iter().map(|(f, _)| {
+        let [account, stream] =
+            [&f.account, &f.stream].map(|name| (!name.is_empty()).then_some(name));
+        json!({
+            "id": format!("{}:{}/{}/{}", f.kind.name(), f.server, f.account, f.stream),
+            "level": if f.kind.severity() == "warning" { "warn" } else { "bad" },
+            "title": f.object(), "text": format!("{}: {}", f.what, f.remedy), "account": account,
+            "stream": stream, "consumer": null, "since_at": crate::clock::rfc3339(f.since),
+        })
+    });
+    found.collect()
 }
 
 fn signal(id: &'static str, state: &'static str, text: impl Into<String>) -> Signal {

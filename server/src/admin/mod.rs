@@ -76,7 +76,15 @@ pub fn start(
             false => address.to_string(),
         };
         // A node that joins is about to get the users of the others.
-        match plane.setup().filter(|_| node.is_none_or(|node| node.join.is_none())) {
+        let token = plane.setup().filter(|_| node.is_none_or(|node| node.join.is_none()));
+        if let Some(file) = plane.terms.directory.as_ref().map(|d| d.join("setup-token")) {
+            // For scripts. The log has it in any case.
+            let _ = match &token {
+                Some(token) => gust_admin::store::write_private(&file, token.as_bytes()),
+                None => std::fs::remove_file(file),
+            };
+        }
+        match token {
             Some(token) => tracing::info!("Set up the console at {scheme}://{here}/#setup={token}"),
             None => tracing::info!("Console at {scheme}://{here}/"),
         }
@@ -280,6 +288,10 @@ impl Control for Plug {
     fn health(&self) -> Later<'_, Vec<Signal>> {
         let progress = self.1.progress.lock().clone();
         Box::pin(health::signals(&self.0, progress.listen_fault.or(progress.accounts_fault)))
+    }
+
+    fn findings(&self) -> Vec<Value> {
+        health::findings(&self.0)
     }
 
     fn nodes(&self) -> Vec<Value> {

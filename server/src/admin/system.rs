@@ -80,6 +80,7 @@ pub fn sample(server: &Server) -> Sample {
             storage_pct: (in_files as f32 * 100.0 / limits.max_storage() as f32).max(0.0),
             disk_free: limits.free(),
             boots: js.identity.lock().boots,
+            elections: js.cluster.as_ref().map_or(0, |cluster| cluster.elections.load(Relaxed)),
             redeliveries: tally.redeliveries,
             timings: [publishes, acks, (lane.syncs.load(Relaxed), lane.sync_ns.load(Relaxed))],
             ..Sample::default()
@@ -145,7 +146,12 @@ pub fn nodes(server: &Server, progress: &Progress) -> Vec<Value> {
     let mut all = vec![own];
     for peer in server.routes.peers().iter().filter(|peer| peer.is_up()) {
         let (about, rtt) = (peer.about(), peer.rtt.load(Relaxed));
-        let mut other = row(&about.server_name, if about.ldm { "leaving" } else { "ok" });
+        let state = match () {
+            () if peer.is_silent() => "gone",
+            () if about.ldm => "leaving",
+            () => "ok",
+        };
+        let mut other = row(&about.server_name, state);
         other["id"] = json!(about.server_id);
         other["rtt_ms"] = json!((rtt > 0).then(|| rtt as f64 / 1e6));
         all.push(other);

@@ -10,7 +10,7 @@ use listeners::Listeners;
 use node::Node;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
 
@@ -88,7 +88,7 @@ impl Applier {
     pub async fn run(self: Arc<Self>) {
         loop {
             self.store.import().await;
-            let state = self.store.state();
+            let state = self.state();
             let is_due = |a: &Applied| !Arc::ptr_eq(&a.state, &state) || clock::wall() >= a.until;
             if self.node.is_some() || self.applied.try_lock().is_some_and(|a| is_due(&a)) {
                 self.apply().await;
@@ -104,9 +104,17 @@ impl Applier {
         let _ = tokio::task::spawn_blocking(move || this.apply_here()).await;
     }
 
+    /// A server that was removed from its cluster hears of no revocation, and its clients would
+    /// still reach those of the others: it lets nobody in by what the console made.
+    fn state(&self) -> Arc<State> {
+        static NOTHING: LazyLock<Arc<State>> = LazyLock::new(Arc::default);
+        let is_out = self.server.routes.is_on && self.store.is_frozen();
+        if is_out { NOTHING.clone() } else { self.store.state() }
+    }
+
     fn apply_here(&self) {
         let mut applied = self.applied.lock();
-        let (server, state, now) = (&self.server, self.store.state(), clock::wall());
+        let (server, state, now) = (&self.server, self.state(), clock::wall());
         let before = self.progress.lock().clone();
         let mut progress = Progress { revision: state.revision, ..before.clone() };
         if !Arc::ptr_eq(&applied.state, &state) || now >= applied.until {

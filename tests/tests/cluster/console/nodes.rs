@@ -118,6 +118,29 @@ fn only_one_of_many_creates(nodes: &[Node; 3]) {
 }
 
 #[test]
+fn an_update_is_cancelled_and_a_removed_node_lets_nobody_in() {
+    let first = Node::set_up(serve("n1", &[], ""));
+    let (api, password) = (first.api(), json!("a typed password"));
+    ok(api.post("/runtime/actions/enable", json!({ "password": password })));
+    first.phase("ready");
+    let second = first.add("n2");
+    ok(first.edit("/runtime", json!({ "replicas": 3 })));
+    assert_eq!(
+        api.post("/nodes/n2/actions/remove?confirm=n2", Value::Null).problem(),
+        "prerequisite"
+    );
+    ok(api.post("/operations/2/actions/cancel", Value::Null));
+    assert_eq!(first.phase("ready")["settings"]["replicas"], 1);
+    let mut client =
+        eventually("a login", || second.client("default-client", &password).ok_or(Value::Null));
+    ok(api.post("/nodes/n2/actions/remove?confirm=n2", Value::Null));
+    client.is_cut();
+    assert_eq!(second.api().send("GET", "/streams", "", &Value::Null).problem(), "prerequisite");
+    ok(first.edit("/runtime", json!({ "storage_gi": 1 })));
+    first.phase("ready");
+}
+
+#[test]
 fn a_wrong_token_lets_nobody_in_and_can_be_put_right() {
     let mut first = Node::set_up(serve("n1", &[], ""));
     let token = ok(first.api().post("/runtime/join/actions/reveal", Value::Null))["token"].take();
