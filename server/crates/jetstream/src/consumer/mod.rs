@@ -201,6 +201,8 @@ pub struct Consumer {
     rules: Rules,
     applied: ConsumerState,
     leader: Option<Box<Leader>>,
+    /// The last epoch whose leader logged the whole state.
+    stated: Option<u64>,
 }
 
 impl Consumer {
@@ -209,7 +211,7 @@ impl Consumer {
     /// [`start_delta`], or where [`Consumer::lead`] decides.
     pub fn new(config: ConsumerConfig, created: Nanos, stream: &StreamFacts) -> Self {
         let rules = Rules::new(&config, created, stream);
-        Consumer { config, rules, applied: ConsumerState::default(), leader: None }
+        Consumer { config, rules, applied: ConsumerState::default(), leader: None, stated: None }
     }
 
     /// Its name.
@@ -231,6 +233,16 @@ impl Consumer {
     /// when the process that led it restarts.
     pub fn is_logged(&self) -> bool {
         self.rules.logged
+    }
+
+    /// Has one that is not logged tell the next leader where it is. Whether it is such a one.
+    pub fn hand_over(&mut self) -> bool {
+        self.leader.as_mut().filter(|_| !self.rules.logged).map(|l| l.begin_log()).is_some()
+    }
+
+    /// Whether the leader of `epoch` [did so](Consumer::hand_over).
+    pub fn was_handed_over(&self, epoch: u64) -> bool {
+        self.stated == Some(epoch)
     }
 
     /// Whether this replica runs it.
@@ -358,6 +370,7 @@ impl Consumer {
                 delta::Step::State(state) => {
                     done.freed.passed.add(1, state.next.saturating_sub(1));
                     self.applied = state;
+                    self.stated = Some(epoch);
                 }
             }
         }

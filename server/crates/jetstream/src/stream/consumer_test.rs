@@ -224,6 +224,24 @@ fn a_replicated_delivery_is_sent_when_it_is_logged() {
 }
 
 #[test]
+fn deliveries_pause_while_too_many_wait_for_the_log() {
+    let mut config = Bench::new("").stream.config().clone();
+    config.num_replicas = 3;
+    let mut b = Bench::with(config);
+    create(&mut b, "r", "", 1);
+    done(&mut b);
+    let payload = "x".repeat(32 << 10);
+    (0..600).for_each(|_| drop(b.publish("S.a", &[], &payload)));
+    b.fx.clear();
+    b.call(|s, cx| s.pull("r", Bytes::from_static(b"p"), b"", b"600", cx));
+    while b.call(|s, cx| s.turn(cx)) {}
+    let most = super::turn::MAX_HELD;
+    assert!((most..most + 65 * payload.len()).contains(&b.stream.waiting_bytes()));
+    b.commit();
+    assert_eq!((b.fx.len(), b.stream.waiting_bytes()), (600, 0));
+}
+
+#[test]
 fn a_replicated_consumer_ends_requests_behind_their_messages() {
     let mut config = Bench::new("").stream.config().clone();
     config.num_replicas = 3;

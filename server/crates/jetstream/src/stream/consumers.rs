@@ -2,6 +2,7 @@
 //! time. An idle one costs nothing in a turn.
 
 use super::Cx;
+use super::lead::bytes_of;
 use crate::consumer::{self, Consumer, Stop, StreamFacts, Wake};
 use crate::effect::{Effect, Interest, Nanos};
 use bytes::Bytes;
@@ -320,6 +321,15 @@ impl Consumers {
         }
     }
 
+    /// See [`Consumer::hand_over`].
+    pub fn hand_over(&mut self) {
+        for id in 0..self.slots.len() {
+            if self.slot_mut(id).is_some_and(|slot| slot.consumer.hand_over()) {
+                self.note(id, Wake::default());
+            }
+        }
+    }
+
     fn note(&mut self, id: Id, wake: Wake) {
         let Some(slot) = self.slots.get_mut(id).and_then(Option::as_mut) else { return };
         slot.expired |= wake.delete;
@@ -393,10 +403,11 @@ impl Consumers {
 
     /// Delivers up to `budget` messages, turn by turn; returns what is left of
     /// the budget. Effects of consumers for which `hold` is true go to the
-    /// second list: they wait until the delivery is logged.
+    /// second list: they wait until the delivery is logged, and it ends when they
+    /// take `room` bytes.
     pub fn deliver(
         &mut self,
-        mut budget: usize,
+        (mut budget, mut room): (usize, usize),
         store: &dyn StreamStore,
         facts: &StreamFacts,
         cx: &mut Cx<'_>,
@@ -408,13 +419,14 @@ impl Consumers {
         // So many sequences are passed while one message is sent.
         const PASSED: u64 = 16;
         for _ in 0..self.awake.len().saturating_mul(8) {
-            if budget == 0 {
+            if budget == 0 || room == 0 {
                 break;
             }
             let Some(id) = self.awake.pop_front() else { break };
             let Some(slot) = self.slot_mut(id) else { continue };
             slot.awake = false;
-            let out = if hold(&slot.consumer) { &mut *held } else { &mut *cx.fx };
+            let waits = hold(&slot.consumer);
+            let out = if waits { &mut *held } else { &mut *cx.fx };
             let before = out.len();
             let share = budget.min(SHARE);
             let mut ccx = inner(store, facts, cx.now, cx.interest, out);
@@ -422,6 +434,9 @@ impl Consumers {
             let searched = slot.consumer.passed() / PASSED;
             let used = (out.len() - before).clamp(1, share).max(searched as usize);
             budget = budget.saturating_sub(used);
+            if waits {
+                room = room.saturating_sub(bytes_of(&out[before..]));
+            }
             self.note(id, Wake { deliver: more, delete: false });
         }
         budget

@@ -28,6 +28,18 @@ struct Place {
     last: u64,
 }
 
+/// The sequence that a stream must have reached before it answers this request, from the header
+/// `Nats-Min-Last-Sequence` or from `min_last_seq` in the body; 0: any.
+pub fn min_last_seq(block: &[u8], body: &[u8]) -> u64 {
+    const KEY: &str = "min_last_seq";
+    let header = headers::get(block, b"Nats-Min-Last-Sequence");
+    let header = header.and_then(|v| std::str::from_utf8(v).ok()?.parse().ok());
+    // Few ask for it, and the others are not to be parsed twice.
+    let body = std::str::from_utf8(body).ok().filter(|body| body.contains(KEY));
+    let body = body.and_then(|b| serde_json::from_str::<serde_json::Value>(b).ok()?[KEY].as_u64());
+    header.max(body).unwrap_or(0)
+}
+
 impl Stream {
     /// Serves a DIRECT.GET request; `subject` is what follows the stream's name
     /// in the request's subject, or empty. That the configuration allows

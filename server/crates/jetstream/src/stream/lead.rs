@@ -56,6 +56,15 @@ pub enum Answer {
     Api(Token, Result<Completion, ApiError>),
 }
 
+/// Heap bytes of effects, roughly.
+pub fn bytes_of(effects: &[Effect]) -> usize {
+    let carried = |effect: &Effect| match effect {
+        Effect::Publish(o) => o.headers.len() + o.payload.len(),
+        _ => 0,
+    };
+    effects.iter().map(|effect| carried(effect) + IN_FLIGHT).sum()
+}
+
 #[derive(Debug)]
 struct Waiting {
     frame: u64,
@@ -97,6 +106,10 @@ pub struct Leading {
     waiting: VecDeque<Waiting>,
     /// Writes its PubAcks.
     pub pub_acks: PubAcks,
+    /// Bytes of the deliveries among them.
+    pub held_bytes: usize,
+    /// Another replica is about to lead: consumers deliver nothing more.
+    pub is_leaving: bool,
     /// Last sequence, in flight included.
     pub last_seq: u64,
     /// Time of the last message, in flight included.
@@ -160,6 +173,8 @@ impl Leading {
             applied: 0,
             waiting: VecDeque::new(),
             pub_acks: PubAcks::default(),
+            held_bytes: 0,
+            is_leaving: false,
             last_seq,
             last_ts,
             msgs: VecDeque::new(),
@@ -229,6 +244,9 @@ impl Leading {
 
     /// Holds `answer` until the last proposed frame is applied.
     pub fn answer(&mut self, answer: Answer) {
+        if let Answer::Effects(effects) = &answer {
+            self.held_bytes += bytes_of(effects);
+        }
         self.waiting.push_back(Waiting { frame: self.frames, answer });
     }
 
@@ -237,7 +255,11 @@ impl Leading {
         if self.waiting.front()?.frame > self.applied {
             return None;
         }
-        self.waiting.pop_front().map(|w| w.answer)
+        let answer = self.waiting.pop_front()?.answer;
+        if let Answer::Effects(effects) = &answer {
+            self.held_bytes -= bytes_of(effects);
+        }
+        Some(answer)
     }
 
     /// The answer waiting for the next frame to be applied, to fill in a count.
@@ -498,7 +520,7 @@ impl Leading {
     pub fn waiting_bytes(&self) -> usize {
         let batches: usize = self.batches.values().map(|b| b.bytes).sum();
         let waiting = self.buf.len() + self.unapplied + self.deferred_bytes + batches;
-        waiting + self.msgs.len() * IN_FLIGHT
+        waiting + self.held_bytes + self.msgs.len() * IN_FLIGHT
     }
 
     /// Where publishers wait for an ack.

@@ -1,5 +1,5 @@
 //! Requests other than publishing: messages and consumers managed through the
-//! API, acks and pulls, the turn and the clock.
+//! API, acks and pulls.
 //!
 //! Results of API calls come out of [`Stream::take_completions`], after the
 //! change they ask for is applied. A call that must see the outcome of an
@@ -17,21 +17,19 @@ use crate::config::consumer_change::{self, ConsumerCreate, ConsumerFacts};
 use crate::config::level;
 use crate::config::taker;
 use crate::config::{
-    AccountLimits, AckPolicy, ConsumerConfig, CreateConsumerRequest, ServerLimits, StreamConfig,
+    AccountLimits, ConsumerConfig, CreateConsumerRequest, ServerLimits, StreamConfig,
 };
 use crate::consumer::{self, AckSubject, Consumer, Stop, start_delta};
 use crate::effect::{Effect, Interest, Nanos};
 use crate::error::{self, ApiError};
 use crate::json;
 use crate::time::Time;
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use gust_storage::store::MAX_SEQ;
 use std::collections::BTreeSet;
 
 /// Most calls that wait for earlier ones; more get 10008.
 const MAX_CALLS: usize = 4096;
-/// Messages one turn delivers at most before other streams have theirs.
-const DELIVER_BUDGET: usize = 1024;
 
 /// A call that changes consumers or the configuration.
 #[derive(Debug)]
@@ -236,61 +234,6 @@ impl Stream {
 
     // ---- turn and clock ----
 
-    /// Delivers to consumers that have something and turns what consumers did
-    /// into log records. `true`: there is more to do at once.
-    pub fn turn(&mut self, cx: &mut Cx<'_>) -> bool {
-        if self.lead.is_none() {
-            return false;
-        }
-        let (mut held, hold) = (Vec::new(), self.holds());
-        let (store, facts) = (&*self.store, &self.facts);
-        self.consumers.deliver(DELIVER_BUDGET, store, facts, cx, hold, &mut held);
-        self.log_consumers(cx);
-        self.send_when_logged(held, cx);
-        self.consumers.is_awake() || self.consumers.is_touched()
-    }
-
-    /// Which consumers send what they delivered only when that is logged: with replicas, so that
-    /// their delivery sequences stay unique across leaders.
-    pub(super) fn holds(&self) -> impl Fn(&Consumer) -> bool + use<> {
-        let replicated = self.rules.config.num_replicas > 1;
-        move |c| replicated && c.is_logged() && c.config().ack_policy == AckPolicy::Explicit
-    }
-
-    /// Sends something behind all that was written to the log so far.
-    pub(super) fn send_when_logged(&mut self, held: Vec<Effect>, cx: &mut Cx<'_>) {
-        if held.is_empty() {
-            return;
-        }
-        let Some(mut lead) = self.lead.take() else { return cx.fx.extend(held) };
-        lead.answer(Answer::Effects(held));
-        self.release(&mut lead, cx);
-        self.lead = Some(lead);
-    }
-
-    /// Turns what consumers did so far into log records.
-    pub(super) fn log_consumers(&mut self, cx: &mut Cx<'_>) {
-        let Some(lead) = &mut self.lead else { return };
-        let mut body = BytesMut::new();
-        let tally = &mut self.tally;
-        let expired = self.consumers.settle(|c| {
-            if let Some(own) = c.take_tally() {
-                tally.get_or_insert_default().merge(&own);
-            }
-            body.clear();
-            if c.take_delta(&mut body) {
-                lead.propose(&Change::Delta { name: c.name().as_bytes(), body: &body });
-                if lead.rules.acks_remove() {
-                    lead.acks_proposed();
-                }
-            }
-        });
-        for name in expired {
-            // Nobody waits for the answer: token 0 is never handed out.
-            self.enqueue(Call::Delete(name, GoneReason::Inactive), 0, cx);
-        }
-    }
-
     // ---- calls ----
 
     fn leader(&mut self) -> Result<&mut Leading, ApiError> {
@@ -303,7 +246,7 @@ impl Stream {
         }
     }
 
-    fn enqueue(&mut self, call: Call, token: Token, cx: &mut Cx<'_>) {
+    pub(super) fn enqueue(&mut self, call: Call, token: Token, cx: &mut Cx<'_>) {
         let Ok(lead) = self.leader() else {
             return self.refuse(token, Err(error::cluster_not_avail()));
         };

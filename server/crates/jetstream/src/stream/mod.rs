@@ -58,6 +58,7 @@ mod source;
 mod taken;
 mod timer;
 mod traced;
+mod turn;
 
 #[cfg(test)]
 mod atomic_test;
@@ -90,6 +91,7 @@ pub use atomic::BatchLimits;
 pub use checkpoint::CheckpointError;
 use consumers::Consumers;
 use dedupe::{Dedupe, Key};
+pub use direct::min_last_seq;
 pub use effort::LONG;
 use expiry::Expiry;
 pub use from_backup::Restoring;
