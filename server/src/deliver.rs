@@ -12,7 +12,7 @@ use crate::subscription::{Subscription, Take, Target};
 use crate::trace::HOP;
 use crate::trace::record::Trace;
 use bytes::Bytes;
-use gust_cluster::msg::Msg;
+use gust_cluster::msg::{Gated, Msg};
 use gust_cluster::plan::{self, Receivers};
 use gust_edge::outbound::Pushed;
 use gust_edge::reason::CloseReason;
@@ -172,6 +172,8 @@ pub enum Origin<'a> {
         is_request: bool,
         /// See [`rights::schedules_elsewhere`].
         schedules_elsewhere: bool,
+        /// Who gets it from there by another way.
+        gated: Gated,
     },
 }
 
@@ -190,13 +192,28 @@ struct Hand<'a> {
     account: &'a Arc<AccountState>,
     m: &'a Message<'a>,
     origin: Origin<'a>,
+    plain: &'a [Arc<Subscription>],
     sum: Delivered,
+}
+
+impl Hand<'_> {
+    fn gated(&self) -> Gated {
+        match self.origin {
+            Origin::Peer { gated, .. } if self.m.via.is_none() => gated,
+            _ => Subscription::gated(self.plain),
+        }
+    }
 }
 
 impl Receivers<Arc<Subscription>> for Hand<'_> {
     #[inline]
     fn here(&mut self, to: &Arc<Subscription>) -> bool {
-        self.shard.deliver_to(self.account, to, self.m, self.origin, &mut self.sum)
+        !to.is_behind(|| self.gated())
+            && self.shard.deliver_to(self.account, to, self.m, self.origin, &mut self.sum)
+    }
+
+    fn prefers(&self, member: &Arc<Subscription>) -> bool {
+        matches!(member.target, Target::Stream { call: StreamCall::Direct, .. })
     }
 
     fn reaches(&mut self, to: &Arc<Subscription>) -> bool {
@@ -221,6 +238,7 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
             plain,
             is_request: is_request(m, self.origin),
             schedules_elsewhere: schedules_elsewhere(m, self.origin),
+            gated: self.gated(),
             to: m.to,
             subject: m.subject,
             reply: m.reply,
@@ -305,6 +323,11 @@ pub trait Receiver: std::fmt::Debug + Send + Sync {
         None
     }
 
+    /// What it takes in the place of a stream whose leader changes.
+    fn gates(&self) -> Option<&StreamCall> {
+        None
+    }
+
     /// Whether the server itself answers.
     fn is_service(&self) -> bool {
         false
@@ -327,7 +350,8 @@ impl Shard {
         origin: Origin<'_>,
         only_queue: &[u8],
     ) -> Delivered {
-        let mut hand = Hand { shard: self, account, m, origin, sum: Delivered::default() };
+        let sum = Delivered::default();
+        let mut hand = Hand { shard: self, account, m, origin, plain: &found.plain, sum };
         plan::deliver(found, only_queue, || self.rng.next(), &mut hand);
         hand.sum
     }
@@ -343,7 +367,8 @@ impl Shard {
         plain: bool,
         queues: impl Iterator<Item = &'q [u8]>,
     ) {
-        let mut hand = Hand { shard: self, account, m, origin, sum: Delivered::default() };
+        let sum = Delivered::default();
+        let mut hand = Hand { shard: self, account, m, origin, plain: &found.plain, sum };
         if plain {
             for sub in &found.plain {
                 hand.here(sub);

@@ -1,13 +1,14 @@
 //! Lame duck mode: the server goes, and its clients do not all leave at once.
 
 use crate::client::signal;
+use crate::jetstream::resign::resign;
 use crate::server::Server;
 use crate::system::shutdown;
 use gust_edge::reason::CloseReason;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tells clients to go elsewhere, then closes them evenly over
+/// Hands over what it leads, tells clients to go elsewhere, then closes them evenly over
 /// the configured time and stops (contract core.md §1.9). Listeners are
 /// closed by the caller first.
 pub async fn run(server: &Arc<Server>) {
@@ -17,6 +18,7 @@ pub async fn run(server: &Arc<Server>) {
     tracing::info!("Entering lame duck mode, stop accepting new clients");
     shutdown::lame_duck(server).await;
     server.routes.changed.notify_one();
+    resign(server).await;
     let clients = server.clients.all();
     if clients.is_empty() {
         server.stop();

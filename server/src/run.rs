@@ -253,6 +253,7 @@ async fn main_loop(
     if ended == signals::Ended::Shutdown {
         tracing::info!("Initiating Shutdown...");
         system::shutdown::shutdown(server).await;
+        jetstream::resign::resign(server).await;
     }
     Ok(())
 }

@@ -7,6 +7,7 @@ use crate::route::link::Way;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use gust_account::DeliveryFilter;
+use gust_cluster::msg::Gated;
 use gust_node::StreamCall;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
@@ -131,6 +132,31 @@ impl Subscription {
             Target::Client(_) | Target::Channel(_) | Target::Stream { .. } => true,
             Target::Receiver(to) => to.is_announced(self),
             Target::Route(_) => false,
+        }
+    }
+
+    /// For whom gates among `matches` take a message.
+    pub fn gated(matches: &[Arc<Subscription>]) -> Gated {
+        let mut gated = Gated::default();
+        for sub in matches {
+            let Target::Receiver(to) = &sub.target else { continue };
+            match to.gates() {
+                Some(StreamCall::Publish) => gated.stream = true,
+                Some(_) => gated.consumer = true,
+                None => {}
+            }
+        }
+        gated
+    }
+
+    /// Whether it leads to one of those.
+    #[inline]
+    pub fn is_behind(&self, gated: impl FnOnce() -> Gated) -> bool {
+        let Target::Stream { call, .. } = &self.target else { return false };
+        match call {
+            StreamCall::Publish => gated().stream,
+            StreamCall::Pull(_) | StreamCall::Ack | StreamCall::Flow(_) => gated().consumer,
+            StreamCall::Direct | StreamCall::Inbound(_) => false,
         }
     }
 

@@ -155,13 +155,25 @@ impl Group {
         best.filter(|_| self.is_leader()).map(|(_, id)| id)
     }
 
+    /// Whether `member` is another voter that has almost all of this leader's log.
+    pub fn can_succeed(&self, member: u64) -> bool {
+        member != self.node.raft.id
+            && self.members().voters.contains(&member)
+            && self.follows(member, IN_FLIGHT)
+    }
+
+    /// Whether the voters for which `counts` holds are a quorum.
+    pub fn is_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
+        let most = |ids: &[u64]| 2 * ids.iter().filter(|id| counts(**id)).count() > ids.len();
+        let ConfState { voters, voters_outgoing: outgoing, .. } = self.members();
+        most(voters) && (outgoing.is_empty() || most(outgoing))
+    }
+
     /// Moves leadership to a voter that has almost all of the log, so that it is done in two
     /// rounds; `false` if `to` is none. Nothing can be proposed until it is done, or an
     /// election timeout later, when this replica leads on.
     pub fn transfer_leader(&mut self, to: u64) -> bool {
-        let fit = to != self.node.raft.id
-            && self.members().voters.contains(&to)
-            && self.follows(to, IN_FLIGHT);
+        let fit = self.can_succeed(to);
         if fit {
             self.node.transfer_leader(to);
         }

@@ -301,6 +301,24 @@ impl Group {
         }
     }
 
+    /// Ends its leadership without naming a successor.
+    pub fn step_down(&mut self) {
+        if self.is_leader() {
+            // What it has said so far leaves as from a leader.
+            self.pump();
+            let term = self.term();
+            self.node.raft.become_follower(term, 0);
+        }
+    }
+
+    /// A leader says that the entry at `index`, of `term`, is committed. That counts if it is the
+    /// entry which the log here has.
+    pub fn learn_commit(&mut self, index: u64, term: u64) {
+        if !self.is_leader() && term > 0 {
+            self.node.raft.raft_log.maybe_commit(index, term);
+        }
+    }
+
     /// Heartbeats leave at once. For a leader that was not ticked for a while: otherwise
     /// its next tick may find that nobody answered lately, and end its leadership.
     pub fn wake(&mut self) {

@@ -11,7 +11,11 @@ use std::sync::Arc;
 
 /// See the module documentation; by group.
 #[derive(Default)]
-pub struct Bindings(HashMap<u64, Bound>);
+pub struct Bindings {
+    led: HashMap<u64, Bound>,
+    /// Direct gets of replicas, whoever leads.
+    reads: HashMap<u64, Subscriptions>,
+}
 
 /// What leads to one stream. Most are new or rest: they have no more than their subjects.
 #[derive(Default)]
@@ -79,7 +83,7 @@ impl Bindings {
         all: bool,
         parts: Vec<Part>,
     ) {
-        let bound = self.0.entry(group).or_default();
+        let bound = self.led.entry(group).or_default();
         let known = bound.more.as_mut().map(|more| &mut more.consumers);
         let others = known.filter(|_| all).map(std::mem::take);
         let mut others = others.unwrap_or_default();
@@ -102,9 +106,24 @@ impl Bindings {
         }
     }
 
-    /// Ends all subscriptions of a stream.
+    /// Makes `wanted` the subjects at which a replica serves direct gets.
+    pub fn bind_reads(
+        &mut self,
+        shard: &Shard,
+        account: &Arc<AccountState>,
+        group: u64,
+        wanted: Wanted,
+    ) {
+        let mut subs = self.reads.remove(&group).unwrap_or_default();
+        subs.bind(shard, account, group, wanted);
+        if !subs.0.is_empty() {
+            self.reads.insert(group, subs);
+        }
+    }
+
+    /// Ends all other subscriptions of a stream.
     pub fn unbind(&mut self, shard: &Shard, account: &Arc<AccountState>, group: u64) {
-        let Bound { mut own, more } = self.0.remove(&group).unwrap_or_default();
+        let Bound { mut own, more } = self.led.remove(&group).unwrap_or_default();
         own.bind(shard, account, group, Wanted::new());
         let More { consumers, inbound } = more.map(|more| *more).unwrap_or_default();
         for mut consumer in consumers.into_values() {
@@ -127,13 +146,13 @@ impl Bindings {
         let call = StreamCall::Inbound(id);
         let sub = subscription(shard, group, subject.into(), Box::default(), call);
         shard.server.subscribe(shard, account, &sub);
-        let bound = self.0.entry(group).or_default();
+        let bound = self.led.entry(group).or_default();
         bound.more.get_or_insert_default().inbound.insert(id, sub);
     }
 
     /// It does so no more.
     pub fn unlisten(&mut self, shard: &Shard, account: &Arc<AccountState>, group: u64, id: u64) {
-        let more = self.0.get_mut(&group).and_then(|bound| bound.more.as_mut());
+        let more = self.led.get_mut(&group).and_then(|bound| bound.more.as_mut());
         if let Some(sub) = more.and_then(|more| more.inbound.remove(&id)) {
             shard.server.unsubscribe(shard, account, &sub);
         }

@@ -22,12 +22,13 @@ use gust_cluster::group::{Messages, put_messages};
 use gust_cluster::view::{ViewEnd, ViewId};
 use gust_jetstream::api::info::PeerInfo;
 use gust_jetstream::registry::{AssetChange, ClusterChange, server_of};
+use gust_node::Servers;
 use gust_node::assets::{self, META_GROUP};
 use gust_node::engine::Input;
 use gust_raft::codec;
 use gust_raft::eraftpb::{Message, MessageType};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -35,6 +36,8 @@ use std::time::Duration;
 
 /// How often raft groups are told that time passes.
 const TICK: Duration = Duration::from_millis(100);
+/// Ticks between two [pulses](Peer::pulse).
+const PULSE: u64 = 2;
 /// How often a server that is not in the cluster says so, and asks to be let in.
 const ASK: i64 = 250_000_000;
 /// Servers that are started together have found each other after so long, ns.
@@ -51,6 +54,8 @@ pub enum News {
     Join(NodeId, Join),
     /// It speaks for this replica of the registry, to whose server no way is known here.
     Speaks(NodeId, u64),
+    /// Its connection has ended.
+    Closed,
 }
 
 /// See the module documentation.
@@ -143,7 +148,7 @@ impl Cluster {
         let log = links.get(shard.id % links.len().max(1)).filter(|_| is_log);
         let link = log.unwrap_or(&peer.control);
         // What does not fit is sent again as well.
-        let fits = log.is_none() || !link.is_full();
+        let fits = log.is_none() || !link.is_congested();
         if fits && link.queue(|out| put_messages(out, &[(group, &bytes)], b"")) {
             shard.touch(link.clone());
         }
@@ -263,6 +268,7 @@ pub fn start(server: &Arc<Server>, js: &Arc<JetStream>) {
         peers: BTreeMap::new(),
         speak: BTreeMap::new(),
         asked: 0,
+        ticks: 0,
         failed: false,
         is_new: js.assets.replica() == 0,
         is_complete: false,
@@ -278,7 +284,7 @@ pub fn start(server: &Arc<Server>, js: &Arc<JetStream>) {
         let mut next = clock::now();
         while let Some(js) = js.upgrade().filter(|_| !runner.server.is_stopped()) {
             let mut fx = Vec::new();
-            match rx.recv_timeout(TICK) {
+            match rx.recv_timeout(Duration::from_nanos((next - clock::now()).max(0) as u64)) {
                 Ok(news) => runner.take(&js, news, &mut fx),
                 Err(RecvTimeoutError::Timeout) => {}
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -329,6 +335,7 @@ struct Runner {
     speak: BTreeMap<NodeId, u64>,
     /// When it asked to be let in last.
     asked: i64,
+    ticks: u64,
     /// The log takes nothing more, and the streams were told.
     failed: bool,
     /// It was in no cluster when it started.
@@ -363,6 +370,8 @@ impl Runner {
                 self.server.routes.stir();
             }
             News::Join(..) => {}
+            // Whom it led need not wait for the next tick.
+            News::Closed => self.look(js, clock::now(), fx),
             News::Speaks(node, replica) => drop(self.speak.insert(node, replica)),
         }
     }
@@ -396,13 +405,14 @@ impl Runner {
 
     fn tick(&mut self, js: &JetStream, fx: &mut Vec<Effect>) {
         let now = clock::now();
-        let gone = self.look(js, now, fx);
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(PULSE) {
+            self.peers.values().for_each(|peer| peer.pulse(now));
+        }
+        self.look(js, now, fx);
         let failed = js.lane.state.is_fenced() && !std::mem::replace(&mut self.failed, true);
         self.founding.tick(now, clock::secret(), fx);
         for shard in 0..self.server.shard_count() {
-            for replica in &gone {
-                shell::send(&self.server, shard, Input::Left(*replica));
-            }
             if failed {
                 shell::send(&self.server, shard, Input::LogFailed);
             }
@@ -423,8 +433,8 @@ impl Runner {
         js.health.set(Cause::Apart, self.reasons(js));
     }
 
-    /// Sees who is connected; returns the replicas of those that are gone.
-    fn look(&mut self, js: &JetStream, now: i64, fx: &mut Vec<Effect>) -> Vec<u64> {
+    /// Sees who is connected, and tells the streams.
+    fn look(&mut self, js: &JetStream, now: i64, fx: &mut Vec<Effect>) {
         let up = self.server.routes.peers().into_iter().filter(|peer| peer.is_up());
         let mut up: BTreeMap<_, _> = up.filter_map(|peer| Some((of(&peer)?, peer))).collect();
         if let Some(cluster) = &js.cluster {
@@ -449,7 +459,7 @@ impl Runner {
         let left: Vec<NodeId> =
             self.peers.keys().filter(|n| !up.contains_key(*n)).copied().collect();
         left.iter().for_each(|node| self.founding.left(node, now));
-        self.peers = up;
+        let before = std::mem::replace(&mut self.peers, up);
         self.speak.retain(|node, _| self.peers.contains_key(node));
         let founders = self.founding.cluster().map_or(&[][..], |cluster| &cluster.members);
         let founders = founders.iter().zip(1..).map(|(node, replica)| (replica, *node));
@@ -457,14 +467,38 @@ impl Runner {
         let recorded = recorded.filter_map(|s| Some((s.replica, node_of(&s.node)?)));
         let spoken = self.speak.iter().map(|(node, replica)| (*replica, *node));
         let all: BTreeMap<u64, NodeId> = spoken.chain(founders).chain(recorded).collect();
-        let gone = all.iter().filter(|(_, node)| left.contains(node)).map(|(replica, _)| *replica);
-        let gone = gone.collect();
+        let servers = Arc::new(self.servers(&all, &before));
         let way = |(replica, node): (u64, NodeId)| Some((replica, self.peers.get(&node)?.clone()));
         let ways: BTreeMap<u64, Arc<Peer>> = all.into_iter().filter_map(way).collect();
         if let Some(cluster) = &js.cluster {
             cluster.ways.store(Arc::new(ways));
         }
-        gone
+        for shard in 0..self.server.shard_count() {
+            shell::send(&self.server, shard, Input::Servers(servers.clone()));
+        }
+    }
+
+    /// How `all` servers are; `before`: who was connected at the last look.
+    fn servers(
+        &self,
+        all: &BTreeMap<u64, NodeId>,
+        before: &BTreeMap<NodeId, Arc<Peer>>,
+    ) -> Servers {
+        let (mut down, mut unfit) = (BTreeSet::new(), BTreeSet::new());
+        for (replica, node) in all.iter().filter(|(_, node)| **node != self.node) {
+            // One that came back between two looks was down, and leads nothing any more.
+            let stayed =
+                |peer: &&Arc<Peer>| before.get(node).is_none_or(|old| Arc::ptr_eq(old, peer));
+            let peer = self.peers.get(node).filter(stayed).filter(|peer| !peer.is_silent());
+            let Some(about) = peer.map(|peer| peer.about()) else {
+                down.insert(*replica);
+                continue;
+            };
+            if about.ldm || about.gust.as_ref().is_some_and(|gust| !gust.unable.is_empty()) {
+                unfit.insert(*replica);
+            }
+        }
+        Servers { down, unfit, is_leaving: self.server.is_lame_duck() }
     }
 
     /// A new cluster has no version to go back to: it begins at the level of its founders.

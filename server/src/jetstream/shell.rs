@@ -63,6 +63,11 @@ impl Streams {
         self.engine.borrow().has_settled()
     }
 
+    /// See [`Engine::has_resigned`].
+    pub fn have_resigned(&self) -> bool {
+        self.engine.borrow().has_resigned()
+    }
+
     /// Whether the stream of this group is there and [`Unused`].
     pub fn is_unused(&self, group: u64) -> bool {
         self.engine.borrow().is_unused(group)
@@ -365,13 +370,26 @@ impl Shard {
         let server = &self.server;
         match output {
             Output::Raft { to, group, message } => self.with_cluster(|c| {
-                // Who is offered a copy gets nothing else until it is said that this failed.
+                // Who is offered a copy gets nothing else until it is said that this failed,
+                // and entries behind those that were dropped would be sent in vain.
                 if !c.send(self, server_of(to), group, &message)
-                    && message.msg_type() == MessageType::MsgSnapshot
+                    && matches!(
+                        message.msg_type(),
+                        MessageType::MsgSnapshot | MessageType::MsgAppend
+                    )
                 {
                     send(server, shard_of(server, group), Input::NotReached(group, to));
                 }
             }),
+            Output::BindReads { account, group, subjects } => {
+                self.streams.bindings.borrow_mut().bind_reads(self, &account, group, subjects);
+            }
+            Output::Gate { account, group, term, gate } => {
+                self.tell_gates(&account, group, term, gate)
+            }
+            Output::Forward { account, to, mail } => {
+                self.forward_get(&account, server_of(to), *mail)
+            }
             Output::Propose { to, data } => self.with_cluster(|c| c.propose(to, &data)),
             Output::Leads { group, replica } => {
                 self.with_jetstream(|js| js.assets.set_leader(group, server_of(replica)));

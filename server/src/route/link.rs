@@ -60,6 +60,7 @@ pub struct Link {
     pub last_activity: AtomicI64,
     /// Most bytes that may wait when a message is sent.
     full: usize,
+    /// No fewer bytes than wait.
     pending: AtomicUsize,
     accounts: AtomicU32,
     /// Index into [`LEVELS`].
@@ -126,11 +127,21 @@ impl Link {
 
     /// Whether too much waits for another message.
     pub fn is_full(&self) -> bool {
+        self.has_more_than(self.full)
+    }
+
+    /// Whether too much waits for more of a raft log. That is sent again, so it leaves the rest
+    /// of the queue to what is not, and slows no publisher down.
+    pub fn is_congested(&self) -> bool {
+        self.has_more_than(self.full / FULL / 2)
+    }
+
+    fn has_more_than(&self, limit: usize) -> bool {
         // What was seen last is enough as long as it is little: then no lock is taken.
-        self.pending.load(Relaxed) > self.full && {
+        self.pending.load(Relaxed) > limit && {
             let pending = self.out.stats().pending;
             self.pending.store(pending, Relaxed);
-            pending > self.full
+            pending > limit
         }
     }
 

@@ -64,6 +64,7 @@ pub fn about(server: &Server) -> About {
         ldm: server.is_lame_duck(),
         gust: Some(Gust {
             proto: PROTOCOLS,
+            features: vec![gust_cluster::forward::GATES.to_owned()],
             pool_size: usize::try_from(cluster.pool_size).unwrap_or(1),
             accounts: cluster.accounts.clone(),
             compression: cluster.compression.mode.clone(),

@@ -3,14 +3,21 @@
 use super::link::{Link, UP, Way};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use gust_account::Permissions;
+use gust_cluster::frame::{Beat, Kind};
 use gust_cluster::hello::{About, Channel, channels};
 use gust_cluster::status::Status;
 use gust_edge::reason::CloseReason;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::hash::BuildHasher;
-use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::AcqRel, Ordering::Acquire};
+use std::sync::atomic::{
+    AtomicBool, AtomicI64, AtomicU32, Ordering::AcqRel, Ordering::Acquire, Ordering::Relaxed,
+};
 use std::sync::{Arc, OnceLock};
+
+/// A peer that left so many [pulses](Peer::pulse) unanswered is silent. They are counted and not
+/// timed: a server that was stopped itself must not blame the others.
+const SILENT: u32 = 9;
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -34,6 +41,7 @@ pub struct Peer {
     traffic: OnceLock<Vec<Arc<Link>>>,
     ways: Mutex<HashMap<String, Arc<Way>>>,
     closed: AtomicBool,
+    unanswered: AtomicU32,
 }
 
 /// The last status of a peer.
@@ -70,6 +78,7 @@ impl Peer {
             traffic: OnceLock::new(),
             ways: Mutex::default(),
             closed: AtomicBool::new(false),
+            unanswered: AtomicU32::new(0),
         }
     }
 
@@ -81,6 +90,28 @@ impl Peer {
     /// It says something else now.
     pub fn set_about(&self, about: About) {
         self.about.store(Arc::new(about));
+    }
+
+    /// Whether it understands one of [`gust_cluster::hello::Gust::features`].
+    pub fn has_feature(&self, name: &str) -> bool {
+        self.about.load().gust.as_ref().is_some_and(|gust| gust.features.iter().any(|f| f == name))
+    }
+
+    /// Asks for a sign of life, for all raft groups at once.
+    pub fn pulse(&self, now: i64) {
+        self.unanswered.fetch_add(1, Relaxed);
+        // No ping of the connection itself has this number.
+        self.control.say(|out| Beat { number: u32::MAX, clock: now }.put(Kind::Ping, out));
+    }
+
+    /// It answered a ping.
+    pub fn answered(&self) {
+        self.unanswered.store(0, Relaxed);
+    }
+
+    /// Whether it is frozen or cut off, although its connections are open.
+    pub fn is_silent(&self) -> bool {
+        self.unanswered.load(Relaxed) > SILENT
     }
 
     /// Connections for traffic that are missing.

@@ -112,6 +112,7 @@ impl Session {
         self.link.wake.close(reason);
         self.link.out.close();
         self.shard.server.routes.dismiss(&self.peer, reason, clock::now());
+        self.heard(|_| News::Closed);
         self.traffic.forget(&self.shard.server).await;
         if self.link.channel == Channel::Control {
             for account in self.shard.server.accounts.all() {
@@ -362,6 +363,7 @@ impl Session {
     }
 
     fn ponged(&mut self, beat: &Beat) {
+        self.peer.answered();
         if beat.number != self.pings {
             return;
         }

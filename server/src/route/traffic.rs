@@ -148,6 +148,7 @@ impl Traffic {
         let origin = Origin::Peer {
             is_request: msg.is_request,
             schedules_elsewhere: msg.schedules_elsewhere,
+            gated: msg.gated,
         };
         let account = &of.account;
         let deliver = |found: &_| {
@@ -175,6 +176,14 @@ impl Traffic {
             (Call::Api, Some(account)) => {
                 let of = self.accounts.get(account as usize)?;
                 place::received(&shard.this()?, self.link.rid, &of.account, &call)?;
+            }
+            (_, Some(account)) => {
+                let of = self.accounts.get(account as usize)?;
+                // The peer is ending: what it says does not matter any more.
+                let Some(way) = way(&shard.server, &self.peer, &of.account) else {
+                    return Some(());
+                };
+                shard.take_call(&of.account, way, &call)?;
             }
             _ => return None,
         }

@@ -12,7 +12,7 @@ use gust_jetstream::registry::{count_of, server_of};
 use gust_jetstream::stream::{Facts, Stream, Token};
 use gust_node::assets::{Asset, AssetChange, Assets, Logged, META_GROUP, Registry, Server};
 use gust_node::engine::{Engine, Input, Next};
-use gust_node::io::{Account, Around, Io, Job, JobDone, Output, Outputs};
+use gust_node::io::{Account, Around, Gate, Io, Job, JobDone, Output, Outputs};
 use gust_node::loss::{Loss, Losses};
 use gust_node::member::{CallResult, Trip};
 use gust_node::recovery::{self, Host, Recovered, Settings};
@@ -403,6 +403,10 @@ impl Shell {
         match output {
             Output::Raft { to, group, message } => {
                 self.lines.push_back((server_of(to), Line::Raft(group, Box::new(message))));
+            }
+            // Simulated clients speak to the leader's node: nothing is under way from others.
+            Output::Gate { group, term, gate: Gate::Close(_), .. } => {
+                self.send(group, Input::Visit(group, Box::new(move |m, _| m.fenced(term, 1))));
             }
             Output::Propose { to, data } => self.lines.push_back((to, Line::Propose(data))),
             Output::Copy { group, from, view } => {

@@ -10,6 +10,7 @@ mod console;
 mod delivery;
 mod doctor;
 mod faults;
+mod leaders;
 mod members;
 mod membership;
 mod mqtt;

@@ -10,6 +10,10 @@
 
 use crate::frame::{self, Kind, MAX_NAME, Reader, put_len};
 
+/// [Feature](crate::hello::Gust::features) of servers that know [`Call::Close`] and take calls for
+/// their streams as a [`Forward`].
+pub const GATES: &str = "gates";
+
 /// It was not taken, and comes back.
 const RETURNED: u8 = 1;
 /// Stands for no account.
@@ -35,11 +39,18 @@ pub enum Call {
     Change = 6,
     /// That somebody leads the group.
     Wake = 7,
+    /// That calls for the group wait until somebody leads in a later term. The payload names their
+    /// subjects; the ticket is the number of servers that are asked.
+    Close = 8,
+    /// The answer, behind the last call that did not wait.
+    Fenced = 9,
+    /// The sender leads in this term: calls that wait go there.
+    Open = 10,
 }
 
 impl Call {
     /// All of them, by their numbers.
-    pub const ALL: [Call; 8] = [
+    pub const ALL: [Call; 11] = [
         Call::Publish,
         Call::Pull,
         Call::Ack,
@@ -48,6 +59,9 @@ impl Call {
         Call::Api,
         Call::Change,
         Call::Wake,
+        Call::Close,
+        Call::Fenced,
+        Call::Open,
     ];
 }
 

@@ -31,6 +31,7 @@ fn msg<'a>(payload: &'a [u8], headers: &'a [u8]) -> Msg<'a> {
         plain: true,
         is_request: true,
         schedules_elsewhere: false,
+        gated: <_>::default(),
         to: b"a.b",
         subject: b"a.b",
         reply: b"r",
@@ -102,9 +103,12 @@ proptest! {
         queues in prop::collection::vec("[a-z]{1,9}", 0..4),
         payload in prop::collection::vec(any::<u8>(), 0..40),
         (plain, is_request, schedules_elsewhere) in any::<(bool, bool, bool)>(),
+        (stream, consumer) in any::<(bool, bool)>(),
     ) {
         let [to, subject, reply] = [0, 1, 2].map(|i| names[i].as_bytes());
-        let flags = Msg { plain, is_request, schedules_elsewhere, ..msg(&payload, b"NATS/1.0") };
+        let gated = crate::msg::Gated { stream, consumer };
+        let flags =
+            Msg { plain, is_request, schedules_elsewhere, gated, ..msg(&payload, b"NATS/1.0") };
         let sent = Msg { to, subject, reply, ..flags };
         let queues: Vec<&[u8]> = queues.iter().map(|q| q.as_bytes()).collect();
         let bytes = written(&sent, &queues);

@@ -76,6 +76,9 @@ pub struct Gust {
     pub compression: String,
     /// Its clients may publish messages of this size, whatever others allow theirs.
     pub max_payload: i64,
+    /// What it understands beyond its protocol; others do not send it anything else.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub features: Vec<String>,
     /// Whose store it has, hexadecimal; empty without one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,

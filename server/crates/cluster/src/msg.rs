@@ -17,6 +17,19 @@ const PLAIN: u8 = 1;
 const NO_REQUEST: u8 = 2;
 /// Its schedule publishes where its sender may not.
 const SCHEDULES_ELSEWHERE: u8 = 4;
+/// See [`Gated`].
+const GATED_PUBLISH: u8 = 8;
+const GATED_CONSUMER: u8 = 16;
+
+/// Who does not get a message because its first server sends it to them by itself, once their
+/// leader has changed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Gated {
+    /// The stream that stores it.
+    pub stream: bool,
+    /// The consumer that it pulls from or answers.
+    pub consumer: bool,
+}
 
 /// A message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +42,8 @@ pub struct Msg<'a> {
     pub is_request: bool,
     /// Its schedule publishes where its sender may not: no stream takes it.
     pub schedules_elsewhere: bool,
+    /// See [`Gated`].
+    pub gated: Gated,
     /// Subject that leads to the receivers.
     pub to: &'a [u8],
     /// Subject they see.
@@ -64,6 +79,8 @@ impl Msg<'_> {
                 (self.plain, PLAIN),
                 (!self.is_request, NO_REQUEST),
                 (self.schedules_elsewhere, SCHEDULES_ELSEWHERE),
+                (self.gated.stream, GATED_PUBLISH),
+                (self.gated.consumer, GATED_CONSUMER),
             ];
             out.push(flags.iter().filter(|(on, _)| *on).map(|(_, flag)| flag).sum());
             out.extend_from_slice(&(queues.clone().count() as u16).to_le_bytes());
@@ -99,6 +116,10 @@ impl<'a> Msg<'a> {
             plain: flags & PLAIN != 0,
             is_request: flags & NO_REQUEST == 0,
             schedules_elsewhere: flags & SCHEDULES_ELSEWHERE != 0,
+            gated: Gated {
+                stream: flags & GATED_PUBLISH != 0,
+                consumer: flags & GATED_CONSUMER != 0,
+            },
             to: if to.is_empty() { subject } else { to },
             subject,
             reply,

@@ -10,6 +10,11 @@ pub trait Receivers<S> {
     /// Hands it to a subscription here. False: that did not take it.
     fn here(&mut self, to: &S) -> bool;
 
+    /// Whether a member of a queue group here comes before those on other servers.
+    fn prefers(&self, _member: &S) -> bool {
+        false
+    }
+
     /// Whether another server can be sent to now.
     fn reaches(&mut self, to: &S) -> bool;
 
@@ -85,7 +90,7 @@ fn choose<'a, S>(
     let here = group.members.len() as u64;
     let remote: u64 = group.remote.iter().map(|m| u64::from(m.weight)).sum();
     let mut at = ((u128::from(random()) * u128::from(here + remote)) >> 64) as u64;
-    let local_first = at < here;
+    let local_first = at < here || group.members.first().is_some_and(|m| to.prefers(m));
     if local_first && serve(group, random(), to) {
         return None;
     }

@@ -402,6 +402,7 @@ impl Receivers<To> for Way<'_> {
             plain,
             is_request: true,
             schedules_elsewhere: false,
+            gated: <_>::default(),
             to: b"a.b",
             subject: b"a.b",
             reply: b"",

@@ -32,6 +32,9 @@ impl StreamCall {
 /// Answer, as headers, to a request that finds too many before it.
 pub const TOO_MANY: &[u8] = b"NATS/1.0 429 Too Many Requests\r\n\r\n";
 
+/// The same to a message that no stream has taken: clients may send it again.
+pub const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
+
 /// A message for a stream.
 #[derive(Debug)]
 pub struct StreamMail {

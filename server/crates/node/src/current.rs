@@ -38,6 +38,11 @@ impl Current {
         self.is |= self.led >= SETTLED && applied >= self.commit && !copies;
     }
 
+    /// Its leader says that it has everything.
+    pub fn confirm(&mut self) {
+        self.is = true;
+    }
+
     /// Whether it is.
     pub fn is(&self) -> bool {
         self.is

@@ -18,6 +18,7 @@ use crate::meta::Meta;
 use crate::mistake::{Mistake, makes};
 use crate::room::Room;
 use crate::seat::{Ended, Seat, Visit, Waiting};
+use crate::servers::Servers;
 use crate::unused::Unused;
 use bytes::Bytes;
 use gust_jetstream::effect::Nanos;
@@ -28,6 +29,7 @@ use gust_storage::wal::Lsn;
 use hashbrown::HashMap;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
+use std::sync::Arc;
 
 mod replicas;
 
@@ -58,6 +60,9 @@ pub enum Input<A> {
     Ask(Server),
     /// The server with this replica of the registry is gone.
     Left(u64),
+    /// This is how the servers are. To be said again with each tick: any message of a server that
+    /// was down counts as its return, also one that it sent before.
+    Servers(Arc<Servers>),
     /// There is no way to the replica of a group to which something was [to be
     /// sent](Output::Raft).
     NotReached(u64, u64),
@@ -115,6 +120,11 @@ pub struct Engine<A> {
     untidy: BTreeSet<u64>,
     /// Streams that other servers have as well.
     shared: BTreeSet<u64>,
+    /// Those of them that are ticked.
+    awake: BTreeSet<u64>,
+    /// Ticks so far.
+    ticks: u64,
+    servers: Arc<Servers>,
     /// What their replicas said of streams that are not known here yet, and for how many
     /// tenths of a second it is kept.
     early: Vec<(u64, Message, u32)>,
@@ -138,6 +148,9 @@ impl<A: Account> Engine<A> {
             timers: BinaryHeap::new(),
             untidy: BTreeSet::new(),
             shared: BTreeSet::new(),
+            awake: BTreeSet::new(),
+            ticks: 0,
+            servers: Arc::default(),
             early: Vec::new(),
             missed: HashMap::new(),
             meta: None,
@@ -206,31 +219,18 @@ impl<A: Account> Engine<A> {
             Input::Change(change, told) => {
                 self.with_meta(|meta| meta.change(change, told));
             }
-            Input::Raft(META_GROUP, message) => self.with_meta(|meta| meta.step(message)),
             Input::Raft(group, message) => self.hear(io, group, message),
             Input::Propose(data) => self.with_meta(|meta| meta.propose(data)),
             Input::Join(replica, voters) => self.with_meta(|meta| meta.join(io, replica, voters)),
             Input::Ask(server) => self.with_meta(|meta| meta.admit(io, server)),
-            Input::Left(replica) => {
-                self.with_meta(|meta| meta.left(replica));
-                for group in self.shared.clone() {
-                    self.give(io, group, Waiting::Left(replica));
-                }
-            }
+            Input::Left(server) => self.left(io, server),
+            Input::Servers(servers) => self.see(io, servers),
             Input::HandOver(to) => self.with_meta(|meta| meta.hand_over(to)),
             Input::NotReached(group, replica) => {
                 let tell = move |m: &mut Member<A>, _: &mut Io<'_, A>| m.not_reached(replica);
                 self.give(io, group, Waiting::Visit(Box::new(tell)));
             }
-            Input::Tick => {
-                self.with_meta(Meta::tick);
-                self.each_shared(io, Member::tick);
-                self.missed.retain(|_, heard| !heard.is_over(io.around.now()));
-                self.early.retain_mut(|(_, _, left)| {
-                    *left -= 1;
-                    *left > 0
-                });
-            }
+            Input::Tick => self.tick(io),
             Input::LogFailed => {
                 self.with_meta(Meta::lost);
                 for group in self.shared.clone() {
@@ -478,7 +478,11 @@ impl<A: Account> Engine<A> {
                     log.tickets.truncate(tickets);
                     member.book_waiting(io);
                     member.withdraw(io);
+                    member.rouse_others(io);
                 }
+            }
+            if member.has_others() && !member.is_dormant() {
+                self.awake.insert(group);
             }
             seat.send_away(io);
         }

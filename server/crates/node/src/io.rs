@@ -4,11 +4,12 @@
 //! them before anything else happens on that shard: an answer stands behind the
 //! subscriptions that its receiver may use next.
 
+use crate::call::{StreamCall, StreamMail};
 use crate::engine::Input;
 use crate::member::{Member, Trip};
 use crate::meta::SnapshotJob;
 use crate::room::Room;
-use crate::subjects::Part;
+use crate::subjects::{Part, Wanted};
 use bytes::Bytes;
 use gust_cluster::status::MOST_REPLICAS;
 use gust_jetstream::config::taker::Taker;
@@ -110,6 +111,36 @@ pub enum Output<A> {
         account: Arc<A>,
         /// The stream.
         group: u64,
+    },
+    /// From now on these subjects of direct gets lead to this replica, whatever else is bound.
+    BindReads {
+        /// Account it is in.
+        account: Arc<A>,
+        /// The stream.
+        group: u64,
+        /// None: it serves them no more.
+        subjects: Wanted,
+    },
+    /// For every server of the cluster, this one too, behind what was bound before.
+    Gate {
+        /// Account it is in.
+        account: Arc<A>,
+        /// The stream,
+        group: u64,
+        /// which this replica leads in this term.
+        term: u64,
+        /// What they are to do.
+        gate: Gate,
+    },
+    /// A direct get for the leader; without a way there, for
+    /// [`Member::read_here`].
+    Forward {
+        /// Account it is in.
+        account: Arc<A>,
+        /// The replica that leads.
+        to: u64,
+        /// The get.
+        mail: Box<StreamMail>,
     },
     /// To be written to the log and, once durable, given back as
     /// [`Input::Durable`](crate::engine::Input::Durable); as
@@ -244,6 +275,14 @@ pub enum Output<A> {
     Untidy,
     /// An entry is committed and about to be applied; only for an observer.
     Committed(u64, Committed),
+}
+
+/// What a server does with its clients' messages for a stream whose leader changes.
+pub enum Gate {
+    /// Those on these subjects wait there; [`Member::fenced`] follows the last one that did not.
+    Close(Vec<(Box<[u8]>, StreamCall)>),
+    /// Those that wait since an earlier term go to [`Member::take_forwarded`] here.
+    Open,
 }
 
 /// How this server's replica of a stream came to lead, or why it does no more.

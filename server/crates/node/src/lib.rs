@@ -42,8 +42,11 @@ pub mod recovery;
 #[cfg(test)]
 mod recovery_test;
 pub mod rescue;
+#[cfg(test)]
+mod replicas_test;
 pub mod room;
 pub mod seat;
+mod servers;
 pub mod store;
 pub mod subjects;
 pub mod unused;
@@ -55,4 +58,5 @@ pub use kept::Relief;
 pub use lane::Lane;
 pub use member::Member;
 pub use room::Room;
+pub use servers::Servers;
 pub use unused::Unused;

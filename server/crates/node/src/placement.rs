@@ -43,6 +43,11 @@ impl Placement {
         Some(Self { me, founders, target, is_settled, known })
     }
 
+    /// Whether `members` are those that are wanted, and that is recorded.
+    pub(crate) fn is_met(&self, members: &ConfState) -> bool {
+        self.is_settled && self.next(members, |_| true) == Next::Settled
+    }
+
     /// From the `members` of the group to those that are wanted. `follows`: who has almost all of
     /// the log.
     pub(crate) fn next(&self, members: &ConfState, follows: impl Fn(u64) -> bool) -> Next {

@@ -14,6 +14,7 @@ use crate::call::{StreamCall, StreamMail, TOO_MANY};
 use crate::io::{Account, Io, JobDone, Output, Told};
 use crate::member::{Member, Trip};
 use crate::placement::Placement;
+use crate::servers::Servers;
 use crate::unused::Unused;
 use bytes::Bytes;
 use gust_jetstream::effect::Nanos;
@@ -51,6 +52,8 @@ pub(crate) enum Waiting<A> {
     Raft(Message),
     /// The server with this replica is gone.
     Left(u64),
+    /// Something has changed among the servers.
+    Servers(Arc<Servers>),
     /// Its timer entry of this time came up.
     Timer(Nanos),
     /// See [`Visit`].
@@ -309,6 +312,9 @@ fn hand<A: Account>(
         }
         Waiting::Left(replica) => {
             member.guarded(io, |member, io| member.left(io, replica));
+        }
+        Waiting::Servers(servers) => {
+            member.guarded(io, |member, io| member.see(io, &servers));
         }
         Waiting::Timer(at) => {
             member.guarded(io, |member, io| member.timer_fired(io, at));

@@ -100,3 +100,17 @@ pub fn of_config(config: &StreamConfig) -> Part {
     }
     Part { subjects: out, ..Part::default() }
 }
+
+/// The subjects of its direct gets alone.
+pub(crate) fn direct(config: &StreamConfig) -> Wanted {
+    let mut subjects = of_config(config).subjects;
+    subjects.retain(|_, call| *call == StreamCall::Direct);
+    subjects
+}
+
+/// The subjects that only a leader serves.
+pub(crate) fn gated(stream: &Stream) -> Vec<(Box<[u8]>, StreamCall)> {
+    let subjects = all(stream).into_iter().flat_map(|part| part.subjects);
+    let led = subjects.filter(|(_, call)| *call != StreamCall::Direct);
+    led.map(|((subject, _), call)| (subject, call)).collect()
+}

@@ -1,23 +1,33 @@
 //! Streams that other servers have as well.
 
 use super::Engine;
+use crate::assets::META_GROUP;
 use crate::io::{Account, Io, Output};
 use crate::member::Member;
+use crate::meta::Meta;
 use crate::seat::{Seat, Waiting};
+use crate::servers::Servers;
 use crate::unused::Unused;
+use gust_jetstream::registry::{count_of, server_of};
 use gust_raft::eraftpb::Message;
+use std::sync::Arc;
 
 /// So many messages are kept for streams that are not known yet,
 const EARLY: usize = 1024;
 /// for so many tenths of a second.
 const KEPT: u32 = 10;
+/// Hand-overs that a server which leaves begins in one tick, on each engine.
+const RESIGNING: usize = 100;
+/// Ticks in a second, and seconds between two looks at a dormant group.
+const SECOND: u64 = 10;
+const LOOK: u64 = 10;
 
 impl<A: Account> Engine<A> {
     /// The raft group of a stream that is not away, or of the registry: for the simulator's judge.
     #[cfg(feature = "mistakes")]
     pub fn raft(&self, group: u64) -> Option<&gust_raft::Group> {
         match group {
-            crate::assets::META_GROUP => self.meta.as_ref()?.group.as_ref(),
+            META_GROUP => self.meta.as_ref()?.group.as_ref(),
             _ => Some(&self.get(group)?.group),
         }
     }
@@ -65,8 +75,16 @@ impl<A: Account> Engine<A> {
         }
     }
 
-    /// The replica of a stream on another server says something.
+    /// The replica of a group on another server says something.
     pub(super) fn hear(&mut self, io: &mut Io<'_, A>, group: u64, message: Message) {
+        if !self.servers.is_up(message.from) {
+            let mut servers = Servers::clone(&self.servers);
+            servers.down.remove(&server_of(message.from));
+            self.see(io, Arc::new(servers));
+        }
+        if group == META_GROUP {
+            return self.with_meta(|meta| meta.step(message));
+        }
         if self.streams.contains_key(&group) {
             self.give(io, group, Waiting::Raft(message));
             return;
@@ -80,22 +98,85 @@ impl<A: Account> Engine<A> {
         }
     }
 
-    /// Calls `f` with all streams that other servers have as well, unless they are away.
-    pub(super) fn each_shared(
+    /// The connection to a server has ended.
+    pub(super) fn left(&mut self, io: &mut Io<'_, A>, server: u64) {
+        let mut servers = Servers::clone(&self.servers);
+        servers.down.insert(server);
+        self.see(io, Arc::new(servers));
+    }
+
+    /// Tells the groups what has changed among the servers.
+    pub(super) fn see(&mut self, io: &mut Io<'_, A>, servers: Arc<Servers>) {
+        if servers == self.servers {
+            return;
+        }
+        let gone: Vec<u64> = servers.down.difference(&self.servers.down).copied().collect();
+        self.servers = servers;
+        gone.iter().for_each(|server| self.with_meta(|meta| meta.left(*server)));
+        for group in self.shared.clone() {
+            self.give(io, group, Waiting::Servers(self.servers.clone()));
+            gone.iter().for_each(|server| self.give(io, group, Waiting::Left(*server)));
+        }
+    }
+
+    /// Whether it knows that this server leaves, and leads nothing that another one could.
+    pub fn has_resigned(&self) -> bool {
+        let mut seats = self.shared.iter().filter_map(|group| self.streams.get(group));
+        self.servers.is_leaving && seats.all(|seat| seat.member().is_some_and(|m| !m.can_resign()))
+    }
+
+    /// A tenth of a second has passed.
+    pub(super) fn tick(&mut self, io: &mut Io<'_, A>) {
+        self.with_meta(Meta::tick);
+        let servers = self.servers.clone();
+        let mut resigning = if servers.is_leaving { RESIGNING } else { 0 };
+        for group in self.awake.clone() {
+            let seat = self.streams.get(&group);
+            if seat.is_none_or(|seat| seat.member().is_some_and(Member::is_dormant)) {
+                self.awake.remove(&group);
+                continue;
+            }
+            self.with_idle(io, group, |member, io| {
+                member.see(io, &servers);
+                member.tick(io);
+                resigning -= usize::from(resigning > 0 && member.resign());
+            });
+        }
+        self.ticks += 1;
+        if self.ticks.is_multiple_of(SECOND) {
+            self.look_up(io, self.ticks / SECOND % LOOK);
+        }
+        self.missed.retain(|_, heard| !heard.is_over(io.around.now()));
+        self.early.retain_mut(|(_, _, left)| {
+            *left -= 1;
+            *left > 0
+        });
+    }
+
+    /// Looks at a part of the dormant groups: at many at once, so that their heartbeats share
+    /// a write.
+    fn look_up(&mut self, io: &mut Io<'_, A>, part: u64) {
+        let due = self.shared.iter().copied().filter(|group| count_of(*group) % LOOK == part);
+        for group in due.collect::<Vec<_>>() {
+            if !self.streams.contains_key(&group) {
+                self.shared.remove(&group);
+            }
+            self.with_idle(io, group, |member, _| member.look_up());
+        }
+    }
+
+    /// Calls `f` with a stream, unless it is away.
+    fn with_idle(
         &mut self,
         io: &mut Io<'_, A>,
-        f: impl Fn(&mut Member<A>, &mut Io<'_, A>),
+        group: u64,
+        f: impl FnOnce(&mut Member<A>, &mut Io<'_, A>),
     ) {
-        for group in self.shared.clone() {
-            let Some(seat) = self.streams.get_mut(&group) else {
-                self.shared.remove(&group);
-                continue;
-            };
-            if let Some(member) = seat.idle() {
-                member.guarded(io, &f);
-                seat.send_away(io);
-                self.touch(group);
-            }
+        let Some(seat) = self.streams.get_mut(&group) else { return };
+        if let Some(member) = seat.idle() {
+            member.guarded(io, f);
+            seat.send_away(io);
+            self.touch(group);
         }
     }
 }

@@ -117,6 +117,9 @@ impl<A: Account> Member<A> {
 
     /// Takes a message in.
     pub(crate) fn handle(&mut self, io: &mut Io<'_, A>, m: StreamMail) {
+        if !self.leading && self.is_shared() && m.call == StreamCall::Direct {
+            return self.read_as_follower(io, m);
+        }
         let Some(m) = self.refuse(io, m) else { return };
         if self.callers.held + m.size() > MAX_HELD || !self.must_wait(io, &m) {
             return self.serve(io, m);

@@ -38,6 +38,13 @@ pub(super) struct Copies {
     pause: u32,
 }
 
+impl Copies {
+    /// Whether nothing is copied, from here or to here.
+    pub fn are_none(&self) -> bool {
+        self.given.is_none() && self.taken.is_none()
+    }
+}
+
 /// What others may copy.
 struct Given {
     number: u64,

@@ -179,7 +179,8 @@ impl<A: Account> Member<A> {
             self.coverage.applied(lsn);
         }
         // It leads when all that leaders before it left is applied, and the first of its own.
-        if !self.leading && applied.term == self.group.term() && self.group.may_lead() {
+        let is_due = applied.term == self.group.term() && self.group.may_lead();
+        if !self.leading && is_due && !self.is_resigning() {
             self.begin_to_lead(io, applied.term);
         }
     }

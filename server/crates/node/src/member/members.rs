@@ -64,6 +64,9 @@ impl<A: Account> Member<A> {
 
     /// Takes the next step.
     pub(super) fn arrange(&mut self, io: &mut Io<'_, A>) {
+        if self.peers.as_ref().is_some_and(|p| p.hand_over.is_some()) {
+            return;
+        }
         if !self.leading {
             if makes(Mistake::LeadsEarly) && self.group.is_leader() {
                 self.begin_to_lead(io, self.group.term());
@@ -73,10 +76,7 @@ impl<A: Account> Member<A> {
         match self.group.finish_change() {
             Some(Finish::HandOver(_)) if makes(Mistake::LeaderStays) => return,
             Some(Finish::Propose(change)) => return self.propose_members(&change),
-            Some(Finish::HandOver(to)) => {
-                self.group.transfer_leader(to);
-                return;
-            }
+            Some(Finish::HandOver(to)) => return self.hand_over_to(to),
             None => {}
         }
         let Some(placement) = &self.placement else { return };

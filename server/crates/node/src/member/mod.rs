@@ -3,7 +3,7 @@
 
 use crate::call::{StreamCall, StreamMail, Telling};
 use crate::coverage::Coverage;
-use crate::io::{Account, Around, Io, Output, Submission, Tier, Told};
+use crate::io::{Account, Around, Gate, Io, Output, Submission, Tier, Told};
 use crate::mistake::{Mistake, makes};
 use crate::placement::Placement;
 use crate::subjects;
@@ -24,11 +24,14 @@ use std::sync::Arc;
 mod callers;
 mod condition;
 mod copy;
+mod dormant;
 mod errand;
+mod hand_over;
 mod held;
 #[cfg(test)]
 mod member_test;
 mod members;
+mod reads;
 mod replica;
 mod sleep;
 mod upkeep;
@@ -53,6 +56,8 @@ pub struct Member<A> {
     /// Entries the group had no room for.
     refused: VecDeque<Bytes>,
     callers: Callers<A>,
+    /// Direct gets that wait.
+    reads: Option<Box<reads::Reads>>,
     /// Traced messages whose fate is not known yet.
     traced: HashMap<Token, Box<dyn Telling>>,
     timer: i64,
@@ -95,6 +100,7 @@ impl<A: Account> Member<A> {
             memory,
             refused: VecDeque::new(),
             callers: Callers::default(),
+            reads: None,
             traced: HashMap::new(),
             timer: i64::MAX,
             booked: 0,
@@ -165,6 +171,7 @@ impl<A: Account> Member<A> {
             self.stream.poison("an internal error; a restart recovers it".to_owned());
             // Whoever waits learns that there will be no answer.
             self.callers.clear();
+            self.reads = None;
             self.traced.clear();
             self.on_leading.clear();
             self.errand = None;
@@ -203,6 +210,9 @@ impl<A: Account> Member<A> {
         self.leading = false;
         io.out.push(Output::Unbind { account: self.account.clone(), group: self.group.id() });
         self.say_who_leads(io, 0);
+        self.bind_reads(io, false);
+        self.rouse_others(io);
+        self.reads = None;
         self.book(io, true);
         self.finish_calls(io);
     }
@@ -250,10 +260,13 @@ impl<A: Account> Member<A> {
 
     /// Does what a message asks for.
     fn serve(&mut self, io: &mut Io<'_, A>, m: StreamMail) {
-        let StreamMail { call, subject, reply, headers, payload, telling, .. } = m;
-        if call == StreamCall::Direct {
-            return self.direct_get(io, subject, headers, payload, reply);
+        match m.call {
+            StreamCall::Direct => return self.read_here(io, m),
+            // The next leader asks the origin for it again.
+            StreamCall::Inbound(_) if self.is_resigning() => return,
+            _ => {}
         }
+        let StreamMail { call, subject, reply, headers, payload, telling, .. } = m;
         let effort = match call {
             StreamCall::Publish => self.stream.effort_of_publish(&headers),
             _ => 0,
@@ -309,7 +322,8 @@ impl<A: Account> Member<A> {
 
     /// The time to arm a timer for, if the one armed is later or there is none.
     pub(crate) fn rearm(&mut self) -> Option<i64> {
-        let at = self.stream.next_deadline().into_iter().chain(self.wakes_at()).min()?;
+        let at = [self.stream.next_deadline(), self.wakes_at(), self.reads_due()];
+        let at = at.into_iter().flatten().min()?;
         if at < self.timer {
             self.timer = at;
             return Some(at);
@@ -358,6 +372,7 @@ impl<A: Account> Member<A> {
         }
         self.finish_calls(io);
         self.bind(io);
+        more |= self.pursue_hand_over(io) | self.serve_reads(io);
         self.book(io, false);
         more
     }
@@ -377,6 +392,9 @@ impl<A: Account> Member<A> {
         };
         let (account, group) = (self.account.clone(), self.group.id());
         io.out.push(Output::Bind { account, group, all, parts });
+        if all && self.is_shared() {
+            self.tell_gates(io, Gate::Open);
+        }
         for told in self.on_leading.drain(..) {
             io.out.push(Output::Tell(told));
         }
@@ -429,8 +447,9 @@ impl<A: Account> Member<A> {
     /// what it did. That goes through the log, because acks that it awaited may remove
     /// messages now.
     fn end_memory_consumers(&mut self, io: &mut Io<'_, A>) {
-        let is_shared = self.is_shared();
-        let ends = |c: &&Consumer| c.config().mem_storage && !(is_shared && c.is_logged());
+        let (is_shared, before) = (self.is_shared(), self.group.term().saturating_sub(1));
+        let is_known = |c: &Consumer| is_shared && (c.is_logged() || c.was_handed_over(before));
+        let ends = |c: &&Consumer| c.config().mem_storage && !is_known(c);
         let gone: Vec<String> =
             self.stream.consumers().filter(ends).map(|c| c.name().to_owned()).collect();
         self.with_cx(io, |stream, cx| {
@@ -470,6 +489,7 @@ impl<A: Account> Member<A> {
             true => (self.stream.waiting_bytes() + self.callers.held()) as i64,
             false => 0,
         };
+        let waits = waits + self.reads.as_ref().map_or(0, |reads| reads.bytes() as i64);
         let change = waits - std::mem::replace(&mut self.waits, waits);
         if change != 0 {
             io.out.push(Output::Waits { account: self.account.clone(), change });

@@ -3,6 +3,8 @@
 //! A replica that lost something, or may have, is silent: it neither votes nor answers, and
 //! the others go on without it.
 
+use super::dormant::{Dormancy, Word};
+use super::hand_over::{self, HandOver};
 use super::members::NEAR;
 use super::{Held, Member};
 use crate::assets::AssetRecord;
@@ -12,6 +14,7 @@ use crate::heard::Heard;
 use crate::io::{Account, Election, Io, Outcome, Output};
 use crate::meta::replica_of;
 use crate::placement::Placement;
+use crate::servers::Servers;
 use crate::unused::Unused;
 use gust_jetstream::config::{ConsumerConfig, RetentionPolicy};
 use gust_jetstream::consumer::Stop;
@@ -19,6 +22,7 @@ use gust_jetstream::stream::is_public;
 use gust_raft::eraftpb::{ConfState, Message, MessageType};
 use gust_raft::{Group, RestoreError, Restored, Settings};
 use gust_storage::wal::Lsn;
+use std::sync::Arc;
 
 /// Tenths of a second without a word from a leader before an election, up to twice as many.
 /// When a server dies the others know sooner, see [`Member::left`].
@@ -33,6 +37,10 @@ const DOUBTED: u32 = 100;
 const NEEDED: u32 = 50;
 /// The same between two attempts of a leader without room to have another one lead.
 const ROOM: u32 = 100;
+/// The same that an election which is under way is not disturbed.
+const VOTING: u32 = 2;
+/// The same without a leader until reads are answered from what is here.
+const LEADERLESS: usize = 20;
 
 /// See the module documentation.
 #[derive(Default)]
@@ -42,7 +50,7 @@ pub(super) struct Peers {
     /// Tenths of a second without a leader.
     orphaned: usize,
     /// Who leads, as it was said last.
-    told: u64,
+    pub told: u64,
     /// The latest term of which a silent replica has heard.
     overheard: u64,
     /// How long it has.
@@ -60,7 +68,17 @@ pub(super) struct Peers {
     /// It may have lost something, and nothing shows that it has.
     doubted: bool,
     /// Whether it has what the others have.
-    current: Current,
+    pub current: Current,
+    /// Tenths of a second before it may offer to lead.
+    pause: u32,
+    /// How the servers were when it looked last.
+    pub servers: Arc<Servers>,
+    /// Whether it is ticked.
+    pub dormancy: Dormancy,
+    /// Another replica is to lead.
+    pub hand_over: Option<HandOver>,
+    /// It is bound to direct gets of its stream, and of the one it mirrors.
+    pub direct: [bool; 2],
     /// What other replicas copy, or this one does.
     pub copies: super::copy::Copies,
 }
@@ -192,20 +210,83 @@ impl<A: Account> Member<A> {
         if !self.has_a_say() {
             return;
         }
-        if let Some(peers) = &mut self.peers {
-            peers.current.hear(&message);
-            if peers.gone == message.from {
-                peers.gone = 0;
-            }
+        let (kind, from, term) = (message.msg_type(), message.from, message.term);
+        match kind {
+            MessageType::MsgReadIndex => return self.tell_read_index(io, message),
+            MessageType::MsgReadIndexResp => return self.take_read_index(&message),
+            _ => self.note_sender(&message),
         }
+        let lacks =
+            kind == MessageType::MsgRequestPreVote && message.index < self.group.last_index();
+        // Only the votes of a hand-over have a context.
+        let is_planned = kind == MessageType::MsgTimeoutNow
+            || kind == MessageType::MsgRequestVote && !message.context.is_empty();
+        let (word, before) = (Word::of(&message), self.group.term());
         if let Err(e) = self.group.step(message) {
             tracing::debug!("{}: {e}", self.label());
+        }
+        self.note_word(io, word, from, term);
+        let has_none = self.leader().is_none();
+        if let Some(peers) = self.peers.as_mut().filter(|_| has_none) {
+            if self.group.term() != before {
+                peers.pause = if is_planned { hand_over::PATIENCE } else { VOTING };
+            } else if lacks && peers.pause == 0 {
+                // That one will not get this vote, so nobody need wait for its turn to pass.
+                self.group.campaign();
+            }
         }
         self.note_role(io);
     }
 
+    fn note_sender(&mut self, message: &Message) {
+        let Some(peers) = &mut self.peers else { return };
+        peers.current.hear(message);
+        // A leader that asks for votes has given up, or was restarted.
+        if message.msg_type() == MessageType::MsgRequestPreVote
+            && message.term > self.group.term()
+            && self.group.leader() == Some(message.from)
+        {
+            peers.gone = message.from;
+            self.group.leader_lost();
+        } else if peers.gone == message.from {
+            peers.gone = 0;
+        }
+    }
+
+    /// Who leads, unless that one is known to be gone.
+    pub(super) fn leader(&self) -> Option<u64> {
+        self.group.leader().filter(|id| self.peers.as_ref().is_none_or(|p| p.gone != *id))
+    }
+
+    /// Whether nobody leads, and nobody is about to.
+    pub(super) fn is_leaderless(&self) -> bool {
+        self.peers.as_ref().is_some_and(|p| p.orphaned >= LEADERLESS) || !self.reaches_quorum()
+    }
+
+    fn reaches_quorum(&self) -> bool {
+        self.peers.as_ref().is_none_or(|p| self.group.is_quorum(|id| p.servers.is_up(id)))
+    }
+
+    /// This is how the servers are now.
+    pub(crate) fn see(&mut self, io: &mut Io<'_, A>, servers: &Arc<Servers>) {
+        let Some(peers) = self.peers.as_mut().filter(|p| !Arc::ptr_eq(&p.servers, servers)) else {
+            return;
+        };
+        let old = std::mem::replace(&mut peers.servers, servers.clone());
+        let has_changed = self.others().any(|id| old.is_up(id) != servers.is_up(id));
+        if self.group.is_leader() && has_changed {
+            self.rouse();
+        }
+        // The others may elect somebody, and what is answered here would be of the past.
+        if self.group.is_leader() && !self.reaches_quorum() {
+            self.group.step_down();
+            self.note_role(io);
+        }
+    }
+
     /// A tenth of a second has passed.
     pub(crate) fn tick(&mut self, io: &mut Io<'_, A>) {
+        self.count_hand_over();
         if !self.has_a_say() {
             if let Some(peers) = &mut self.peers {
                 peers.unheard += 1;
@@ -226,6 +307,7 @@ impl<A: Account> Member<A> {
         self.arrange(io);
         self.note_founded(io);
         self.look_after_copies(io);
+        self.count_idle(io);
     }
 
     fn note_progress(&mut self) {
@@ -280,7 +362,7 @@ impl<A: Account> Member<A> {
         if self.group.leader() == Some(replica)
             && let Some(peers) = &mut self.peers
         {
-            (peers.gone, peers.orphaned) = (replica, 0);
+            (peers.gone, peers.orphaned, peers.pause) = (replica, 0, 0);
             self.group.leader_lost();
             self.seek_leader(io.around.random());
         }
@@ -299,12 +381,17 @@ impl<A: Account> Member<A> {
         let Some(peers) = &mut self.peers else { return };
         let leader = self.group.leader().filter(|leader| *leader != peers.gone);
         if leader.is_some() {
-            peers.orphaned = 0;
+            (peers.orphaned, peers.pause) = (0, 0);
+            return;
+        }
+        if peers.pause > 0 {
+            peers.pause -= 1;
             return;
         }
         let me = self.group.node();
         let voters = &self.group.members().voters;
-        let rest: Vec<u64> = voters.iter().copied().filter(|id| *id != peers.gone).collect();
+        let is_there = |id: &u64| *id != peers.gone && peers.servers.is_up(*id);
+        let rest: Vec<u64> = voters.iter().copied().filter(is_there).collect();
         let round = 2 * rest.len().max(1);
         let turn = match peers.orphaned < round {
             true => peers.orphaned,
@@ -340,12 +427,16 @@ impl<A: Account> Member<A> {
             if is_left && !self.group.is_leader() && self.group.leader().is_none() {
                 self.tell_election(io, Outcome::QuorumLost);
             }
-            self.with_cx(io, |stream, cx| stream.stop(Stop::StepDown, cx));
-            self.leading = false;
-            self.refused.clear();
-            self.traced.clear();
-            self.on_leading.clear();
+            self.stop_leading(io);
         }
+    }
+
+    pub(super) fn stop_leading(&mut self, io: &mut Io<'_, A>) {
+        self.with_cx(io, |stream, cx| stream.stop(Stop::StepDown, cx));
+        self.leading = false;
+        self.refused.clear();
+        self.traced.clear();
+        self.on_leading.clear();
     }
 
     /// It leads from now on.
@@ -400,7 +491,9 @@ impl<A: Account> Member<A> {
             self.apply(io, committed, None);
         }
         let group = self.group.id();
-        for message in self.group.take_messages() {
+        self.rouse_if_needed(io);
+        for mut message in self.group.take_messages() {
+            self.mark(&mut message);
             io.out.push(Output::Raft { to: message.to, group, message });
         }
         let (is_silent, me) = (self.is_silent(), self.group.node());
@@ -408,8 +501,9 @@ impl<A: Account> Member<A> {
         let leader = match self.group.is_leader() {
             // What it overheard, and not that it led itself before.
             _ if is_silent => Some(peers.told).filter(|id| *id != me),
-            true => Some(me).filter(|_| self.leading),
-            false => self.group.leader().filter(|id| *id != peers.gone),
+            // Requests wait for the next one.
+            true => Some(me).filter(|_| self.leading && !self.is_resigning()),
+            false => self.leader(),
         };
         self.say_who_leads(io, leader.unwrap_or(0));
         self.withdraw(io);
@@ -418,18 +512,12 @@ impl<A: Account> Member<A> {
 
     /// What leads to the stream leads to another server, once this one does not lead.
     pub(crate) fn withdraw(&mut self, io: &mut Io<'_, A>) {
+        self.bind_reads(io, self.standstill().is_none());
         if self.is_shared() && !self.leading && !self.unbound {
             let (account, group) = (self.account.clone(), self.group.id());
             io.out.push(Output::Unbind { account, group });
             self.unbound = true;
         }
-    }
-
-    /// Has another replica lead: `to`, or with 0 the one that can do so soonest. To be asked
-    /// again until it does: just now that one may lack something.
-    pub fn hand_over(&mut self, to: u64) {
-        let to = if to > 0 { Some(self.member_on(to)) } else { self.group.successor() };
-        to.map(|to| self.group.transfer_leader(to));
     }
 
     /// The other replicas, if this one leads.

@@ -73,6 +73,7 @@ impl<A: Account> Member<A> {
             && !self.unbound
             && self.refused.is_empty()
             && self.traced.is_empty()
+            && self.reads_due().is_none()
             && stream.is_settled()
             && stream.next_deadline().is_none();
         !waits && (done || sleep.given_up)

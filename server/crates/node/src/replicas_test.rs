@@ -1,0 +1,293 @@
+//! Three engines with one stream: what they say to each other, and when.
+
+use crate::call::{StreamCall, StreamMail};
+use crate::engine::{Engine, Input, Next};
+use crate::io::{Around, Gate, Io, Output, Outputs};
+use crate::member::{Member, settings};
+use crate::{Room, Servers};
+use bytes::Bytes;
+use gust_jetstream::config::StreamConfig;
+use gust_jetstream::config::taker::Taker;
+use gust_jetstream::effect::{Effect, Nanos, Nobody};
+use gust_jetstream::stream::{Facts, Identity, Stream};
+use gust_raft::eraftpb::{Message, MessageType};
+use gust_raft::{Group, Restored};
+use gust_storage::store::memory::MemoryStore;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+const GROUP: u64 = 16;
+
+struct Clock(Nanos);
+
+impl Around<Nobody> for Clock {
+    fn now(&self) -> Nanos {
+        self.0
+    }
+    fn random(&self) -> u64 {
+        self.0 as u64 / 100_000_000
+    }
+    fn account(&self, _: &str) -> Arc<Nobody> {
+        Arc::new(Nobody)
+    }
+    fn facts(&self, _: &Nobody, _: bool) -> Facts {
+        Facts::default()
+    }
+    fn is_taken(&self, _: &[u8], _: &Taker) -> bool {
+        false
+    }
+    fn room(&self) -> Room {
+        Room::Ample
+    }
+    fn is_stuck(&self) -> bool {
+        false
+    }
+}
+
+/// The servers 1 to 3, with disks and links that take no time.
+struct Three {
+    engines: [Engine<Nobody>; 3],
+    clock: Clock,
+    /// Which messages get lost.
+    loses: fn(&Message) -> bool,
+    /// Messages between them so far.
+    said: usize,
+    /// Headers and payload of what clients got, and from whom.
+    answers: Vec<(u64, String)>,
+    /// Who opened the gates last.
+    opened: u64,
+    /// Who asked to be made anew.
+    renewed: Vec<u64>,
+}
+
+impl Three {
+    /// Server 1 leads.
+    fn new() -> Self {
+        let (engines, answers, renewed) = <_>::default();
+        let clock = Clock(1_000_000_000);
+        let mut three =
+            Three { engines, clock, loses: |_| false, said: 0, answers, opened: 0, renewed };
+        for id in 1..=3 {
+            let config = StreamConfig { name: "S".to_owned(), ..StreamConfig::default() };
+            let stream = Stream::new(Identity::default(), config, Box::new(MemoryStore::new()));
+            let group = Group::member(settings(GROUP, id, vec![1, 2, 3]), Restored::default());
+            let member = Member::new(stream, group.unwrap(), Arc::new(Nobody), false);
+            three.input(id, Input::Add(Box::new(member.among_others(None))));
+        }
+        three.tick(1);
+        assert_eq!(three.leaders(), [1]);
+        three
+    }
+
+    fn dormant() -> Self {
+        let mut three = Three::new();
+        three.tick(40);
+        assert!((1..=3).all(|id| three.member(id).is_dormant()));
+        three
+    }
+
+    /// Gives a server something, and does all that follows from it.
+    fn input(&mut self, id: u64, input: Input<Nobody>) {
+        let mut open = VecDeque::from([(id, input)]);
+        while let Some((id, input)) = open.pop_front() {
+            let (engine, mut out) = (&mut self.engines[id as usize - 1], Outputs::default());
+            let io = &mut Io { around: &self.clock, out: &mut out };
+            engine.input(io, input);
+            while matches!(engine.turn(io), Next::Now | Next::Again) {}
+            while let Some(output) = out.take() {
+                open.extend(self.execute(id, output));
+            }
+        }
+    }
+
+    fn execute(&mut self, id: u64, output: Output<Nobody>) -> Option<(u64, Input<Nobody>)> {
+        match output {
+            Output::Raft { to, group, message } if !(self.loses)(&message) => {
+                self.said += 1;
+                return Some((to, Input::Raft(group, message)));
+            }
+            Output::Log(submission) => return Some((id, Input::Durable(submission.tickets, 1))),
+            Output::Forward { to, mail, .. } => return Some((to, Input::Call(*mail))),
+            Output::Gate { gate: Gate::Open, .. } => self.opened = id,
+            Output::Renew { member, .. } => self.renewed.push(member),
+            Output::Effects(effects) => {
+                for effect in effects.list {
+                    let Effect::Publish(o) = effect else { continue };
+                    let text = String::from_utf8([o.headers, o.payload].concat()).unwrap();
+                    self.answers.push((id, text));
+                }
+            }
+            _ => {}
+        }
+        None
+    }
+
+    fn tick(&mut self, times: usize) {
+        for _ in 0..times {
+            self.clock.0 += 100_000_000;
+            (1..=3).for_each(|id| self.input(id, Input::Tick));
+        }
+    }
+
+    fn member(&self, id: u64) -> &Member<Nobody> {
+        self.engines[id as usize - 1].get(GROUP).unwrap()
+    }
+
+    fn visit(&mut self, id: u64, f: impl FnOnce(&mut Member<Nobody>) + Send + 'static) {
+        self.input(id, Input::Visit(GROUP, Box::new(|member, _| f(member))));
+    }
+
+    fn leaders(&self) -> Vec<u64> {
+        (1..=3).filter(|id| self.member(*id).stream.is_leader()).collect()
+    }
+
+    fn call(&mut self, id: u64, call: StreamCall, payload: &'static str) {
+        let (subject, reply, headers) = ("s".into(), "r".into(), Bytes::new());
+        let (group, payload) = (GROUP, payload.into());
+        let mail = StreamMail { group, call, subject, reply, headers, payload, telling: None };
+        self.input(id, Input::Call(mail));
+    }
+
+    fn publish(&mut self, id: u64, payload: &'static str) {
+        self.call(id, StreamCall::Publish, payload);
+        self.expect(id, "\"seq\"");
+    }
+
+    /// The oldest answer is from that server and says that.
+    #[track_caller]
+    fn expect(&mut self, id: u64, text: &str) {
+        let is_it = self.answers.first().is_some_and(|(by, it)| *by == id && it.contains(text));
+        assert!(is_it, "{:?}", self.answers);
+        self.answers.remove(0);
+    }
+}
+
+const LAST: &str = r#"{"last_by_subj":"s"}"#;
+
+#[test]
+fn an_idle_group_speaks_once_in_ten_seconds_and_works_at_once() {
+    let mut three = Three::dormant();
+    three.said = 0;
+    three.tick(1000);
+    assert_eq!(three.said, 10 * 4, "a heartbeat to two, and their answers");
+    three.publish(1, "a");
+    assert!((1..=3).all(|id| !three.member(id).is_dormant()));
+}
+
+#[test]
+fn a_dormant_group_needs_no_tick_to_replace_a_leader_that_is_gone() {
+    let mut three = Three::dormant();
+    three.loses = |m| m.from == 1 || m.to == 1;
+    [3, 2].into_iter().for_each(|id| three.input(id, Input::Left(1)));
+    three.publish(2, "a");
+    three.tick(40);
+    assert!(three.member(2).is_dormant(), "who is down does not keep it awake");
+    three.loses = |_| false;
+    three.input(2, Input::Servers(Arc::default()));
+    assert_eq!(three.member(1).stream.state().last_seq, 1, "its return wakes the group");
+}
+
+#[test]
+fn who_has_more_does_not_wait_for_its_turn() {
+    let mut three = Three::new();
+    three.loses = |m| m.to == 2;
+    three.publish(1, "a");
+    three.loses = |m| m.from == 1 || m.to == 1;
+    [3, 2].into_iter().for_each(|id| three.input(id, Input::Left(1)));
+    three.publish(3, "b");
+}
+
+#[test]
+fn a_dormant_leader_that_vanishes_unnoticed_is_replaced_too() {
+    let mut three = Three::dormant();
+    three.loses = |m| m.from == 1 || m.to == 1;
+    three.tick(400);
+    assert!(matches!(three.leaders()[..], [2 | 3]), "{:?}", three.leaders());
+}
+
+#[test]
+fn a_dormant_follower_that_fails_is_made_anew() {
+    let mut three = Three::dormant();
+    three.visit(3, |member| member.stream.poison("its files are gone".to_owned()));
+    three.tick(85);
+    assert_eq!(three.renewed, [3]);
+}
+
+#[test]
+fn a_leader_that_reaches_no_quorum_stops_at_once_and_reads_go_on() {
+    let mut three = Three::new();
+    three.publish(1, "a");
+    three.loses = |_| true;
+    three.input(1, Input::Left(2));
+    assert_eq!(three.leaders(), [1]);
+    three.input(1, Input::Left(3));
+    assert!(three.leaders().is_empty());
+    three.call(1, StreamCall::Direct, LAST);
+    three.expect(1, "Nats-Sequence: 1");
+}
+
+#[test]
+fn a_leader_hands_over_when_all_have_fenced_and_all_is_answered() {
+    let mut three = Three::dormant();
+    three.visit(1, |member| member.hand_over(3));
+    three.visit(1, |member| member.fenced(1, 2));
+    three.loses = |m| m.msg_type() == MessageType::MsgAppendResponse;
+    three.call(1, StreamCall::Publish, "under way");
+    three.visit(1, |member| member.fenced(1, 2));
+    assert_eq!((three.leaders(), three.answers.len()), (vec![1], 0));
+    three.loses = |_| false;
+    three.tick(10);
+    three.expect(1, "\"seq\":1");
+    assert_eq!((three.leaders(), three.opened), (vec![3], 3));
+}
+
+#[test]
+fn a_hand_over_that_fails_ends_in_an_election() {
+    let mut three = Three::new();
+    three.visit(1, |member| member.hand_over(3));
+    three.loses = |m| m.to == 3;
+    three.opened = 0;
+    three.tick(28);
+    assert_eq!(three.leaders(), [three.opened]);
+}
+
+#[test]
+fn a_server_that_leaves_hands_over_to_one_that_stays_even_if_that_just_came_back() {
+    let mut three = Three::dormant();
+    three.input(1, Input::Left(3));
+    let servers = Servers { unfit: [2].into(), is_leaving: true, ..Servers::default() };
+    three.input(1, Input::Servers(Arc::new(servers)));
+    assert!(!three.engines[0].has_resigned());
+    three.tick(1);
+    three.visit(1, |member| member.fenced(1, 1));
+    assert_eq!(three.leaders(), [3]);
+    assert!(three.engines[0].has_resigned());
+}
+
+#[test]
+fn a_follower_never_answers_with_less_than_was_acknowledged() {
+    let mut three = Three::new();
+    three.publish(1, "old");
+    three.tick(40);
+    three.call(3, StreamCall::Direct, LAST);
+    three.expect(3, "old");
+    assert!(three.member(1).is_dormant(), "reads wake nobody");
+    three.loses = |m| m.to == 3 && m.msg_type() == MessageType::MsgAppend;
+    three.publish(1, "new");
+    three.call(3, StreamCall::Direct, LAST);
+    assert!(three.answers.is_empty());
+    three.tick(3);
+    three.expect(1, "new");
+}
+
+#[test]
+fn a_get_waits_a_moment_for_the_sequence_it_names() {
+    let mut three = Three::new();
+    three.publish(1, "old");
+    three.call(2, StreamCall::Direct, r#"{"last_by_subj":"s","min_last_seq":2}"#);
+    three.call(2, StreamCall::Direct, r#"{"last_by_subj":"s","min_last_seq":3}"#);
+    three.publish(1, "new");
+    three.tick(3);
+    three.expect(2, "new");
+    three.expect(2, "412");
+}
