@@ -45,6 +45,35 @@ pub fn read(disk: &dyn Disk, path: &str, limit: u64) -> io::Result<Bytes> {
     })
 }
 
+/// Bytes that were given to [`write`], if the file is encrypted.
+pub(crate) fn plain_len(file: &dyn DiskFile) -> Option<u64> {
+    let mut head = [0; HEAD];
+    file.read_exact_at(&mut head, 0).ok()?;
+    head.strip_prefix(MAGIC)?.first_chunk().copied().map(u64::from_le_bytes)
+}
+
+/// Fills `out` with what was given to [`write`], from the byte `from` on.
+pub(crate) fn read_at(
+    by: &Encryption,
+    file: &dyn DiskFile,
+    mut out: &mut [u8],
+    mut from: u64,
+) -> io::Result<()> {
+    let Some(len) = plain_len(file) else { return file.read_exact_at(out, from) };
+    while !out.is_empty() {
+        if from >= len {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        let (n, skip) = (from / PIECE as u64, from % PIECE as u64);
+        let mut piece = vec![0; (len - (from - skip)).min(PIECE as u64) as usize + OVERHEAD];
+        file.read_exact_at(&mut piece, HEAD as u64 + n * (PIECE + OVERHEAD) as u64)?;
+        let plain = by.decrypt(Place::Piece(from - skip, len), &mut piece);
+        let plain = &plain.map_err(io::Error::other)?[skip as usize..];
+        from += io::Write::write(&mut out, plain)? as u64;
+    }
+    Ok(())
+}
+
 /// Whether a file made by [`write`] is encrypted.
 pub fn is_encrypted(disk: &dyn Disk, path: &str) -> bool {
     key_of(disk, path).is_some()

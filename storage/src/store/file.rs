@@ -20,6 +20,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 
 mod ahead;
+mod bare;
 mod blocks;
 mod cache;
 mod checkpoint;
@@ -32,6 +33,7 @@ mod parts;
 mod read;
 mod rebuild;
 mod remove;
+mod scrub;
 mod seal;
 mod table;
 mod upkeep;
@@ -39,10 +41,12 @@ mod write;
 #[cfg(test)]
 mod write_test;
 
+pub use bare::{own_block, own_index};
 pub use checkpoint::{CheckpointDone, CheckpointJob};
 pub use compact::{CompactionDone, CompactionJob};
 pub use open::{OpenReport, Recovered};
 pub use parts::{Part, PartKind};
+pub use scrub::{ScrubDone, ScrubJob};
 pub use upkeep::Upkeep;
 
 /// How a file store lays out its files and what it may keep in memory.

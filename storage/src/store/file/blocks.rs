@@ -194,6 +194,11 @@ impl Block {
         }
     }
 
+    /// Whether all its pages are in its file.
+    pub fn is_written(&self) -> bool {
+        self.held.is_empty()
+    }
+
     /// Writes what waits for room on the disk.
     pub fn write_held(&mut self, files: &Files) -> Result<(), StoreError> {
         while let Some(held) = self.held.front() {

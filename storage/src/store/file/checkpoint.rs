@@ -96,7 +96,7 @@ pub(super) struct BlockCapture {
     pub dead: Vec<u64>,
     /// Messages that this checkpoint overwrites once it is durable. Nothing else would
     /// repeat that after a crash.
-    erasing: Vec<u64>,
+    pub erasing: Vec<u64>,
 }
 
 impl BlockCapture {
@@ -513,7 +513,7 @@ impl std::fmt::Debug for CheckpointJob {
     }
 }
 
-fn encode_blocks(blocks: &[BlockCapture]) -> BytesMut {
+pub(super) fn encode_blocks(blocks: &[BlockCapture]) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_u32_le(blocks.len() as u32);
     for b in blocks {

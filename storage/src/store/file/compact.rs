@@ -254,7 +254,7 @@ impl std::fmt::Debug for CompactionDone {
 }
 
 /// Reads and checks a section of a block's footer.
-fn section(
+pub(super) fn section(
     block: &BlockCapture,
     file: &dyn DiskFile,
     trailer: &Trailer,

@@ -47,7 +47,7 @@ impl Damage {
     }
 
     /// Takes note of one that was found to be lost with others, which the log names.
-    fn add(&self, seq: u64) -> bool {
+    pub fn add(&self, seq: u64) -> bool {
         let mut known = self.unreadable.borrow_mut();
         known.len() < MAX_UNREADABLE && {
             known.insert(seq);

@@ -381,6 +381,18 @@ fn version(index: &[u8]) -> u32 {
     version.map_or(0, |v| u32::from_le_bytes(*v))
 }
 
+/// What an index of today's version holds from its list of blocks on.
+pub(super) fn skip_to_blocks(index: &[u8]) -> Option<&[u8]> {
+    // Magic and version, and the numbers of `read_head`.
+    let mut b = index.get(8 + 13 * 8..).filter(|_| version(index) == VERSION)?;
+    Deletes::decode(&mut b)?;
+    let base = b.try_get_u64_le().ok()?;
+    for _ in 0..b.try_get_u32_le().ok()? {
+        get_entry(&mut b, base)?;
+    }
+    Some(b)
+}
+
 fn read_head(b: &mut &[u8], n: u64, store: &mut FileStore) -> Option<Head> {
     let version = version(b);
     b.try_get_u64_le().ok()?;
@@ -408,7 +420,7 @@ fn read_head(b: &mut &[u8], n: u64, store: &mut FileStore) -> Option<Head> {
 }
 
 /// The blocks, and messages in them that may not be overwritten yet.
-fn read_blocks(b: &mut &[u8], dir: &str) -> Option<(VecDeque<Block>, Vec<(u64, u64)>)> {
+pub(super) fn read_blocks(b: &mut &[u8], dir: &str) -> Option<(VecDeque<Block>, Vec<(u64, u64)>)> {
     let (mut out, mut erases) = (VecDeque::new(), Vec::new());
     for _ in 0..b.try_get_u32_le().ok()? {
         let first = b.try_get_u64_le().ok()?;
