@@ -38,6 +38,8 @@ use std::time::Duration;
 const TICK: Duration = Duration::from_millis(100);
 /// Ticks between two [pulses](Peer::pulse).
 const PULSE: u64 = 2;
+/// Bytes that are scrubbed in a tick, by one shard after the other: 20 MiB/s.
+const SCRUB: u64 = 2 << 20;
 /// How often a server that is not in the cluster says so, and asks to be let in.
 const ASK: i64 = 250_000_000;
 /// Servers that are started together have found each other after so long, ns.
@@ -418,6 +420,8 @@ impl Runner {
             }
             shell::send(&self.server, shard, Input::Tick);
         }
+        let shard = self.ticks as usize % self.server.shard_count();
+        shell::send(&self.server, shard, Input::Scrub(SCRUB));
         let unable = js.unable();
         if std::mem::replace(&mut self.unable, unable) != unable {
             self.server.routes.changed.notify_one();

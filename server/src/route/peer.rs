@@ -135,12 +135,6 @@ impl Peer {
         self.status.store(Some(Arc::new(Heard { status, ahead, at: wall })));
     }
 
-    /// Whether it has stopped sending its status although its connections are open.
-    pub fn is_silent(&self) -> bool {
-        self.status().is_some()
-            && crate::clock::now() - self.control.last_activity.load(Acquire) > 4_000_000_000
-    }
-
     /// Takes a connection for traffic. False: there is no place for it. With the last one
     /// the peer is [up](Peer::is_up).
     pub fn attach(&self, link: &Arc<Link>) -> bool {

@@ -87,7 +87,7 @@ async fn a_server_is_well_when_its_replicas_have_what_the_others_have() {
 }
 
 /// Changes one byte in each block of a stopped server's stream.
-fn damage(dir: &Path) -> usize {
+pub fn damage(dir: &Path) -> usize {
     let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let blocks = all.filter(|path| path.extension().is_some_and(|e| e == "blk"));
     let change = |path: std::path::PathBuf| {

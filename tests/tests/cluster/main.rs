@@ -7,6 +7,7 @@
 mod api;
 mod chaos;
 mod console;
+mod copies;
 mod delivery;
 mod doctor;
 mod faults;

@@ -64,6 +64,9 @@ pub enum FileKind {
     Open = 4,
     /// State of the registry.
     Registry = 5,
+    /// Index of an encrypted store: all files of the view come decrypted, and are no files of a
+    /// store as they are.
+    BareIndex = 6,
 }
 
 /// A file of a view.
@@ -142,6 +145,7 @@ fn file<'a>(r: &mut Reader<'a>) -> Option<File<'a>> {
         3 => FileKind::Sealed,
         4 => FileKind::Open,
         5 => FileKind::Registry,
+        6 => FileKind::BareIndex,
         _ => return None,
     };
     let len = r.u8()?;

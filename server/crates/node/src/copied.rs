@@ -13,8 +13,10 @@ use gust_cluster::view::{File, FileKind, Piece, ViewId, put_view};
 use gust_jetstream::config::StreamConfig;
 use gust_jetstream::effect::Nanos;
 use gust_jetstream::stream::Stream;
-use gust_storage::disk::{Disk, OpenMode};
-use gust_storage::store::file::{Part, PartKind};
+use gust_storage::disk::Disk;
+use gust_storage::record::put_message;
+use gust_storage::store::file::{FileStore, Part, PartKind};
+use gust_storage::store::{Filter, StoreError, StreamStore};
 use gust_storage::wal::Lsn;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -68,11 +70,9 @@ impl Shown {
     ) -> io::Result<()> {
         let mut files = Vec::with_capacity(self.parts.len());
         for part in &*self.parts {
-            let len = match part.len {
-                Some(len) => len,
-                None => disk.open(&format!("{dir}/{}", part.name), OpenMode::Read)?.len()?,
-            };
+            let len = part.bare_len(disk, dir)?;
             let (kind, first, last, hash) = match part.kind {
+                PartKind::Index if disk.encryption().is_on() => (FileKind::BareIndex, 0, 0, 0),
                 PartKind::Index => (FileKind::Index, 0, 0, 0),
                 PartKind::Subjects => (FileKind::Subjects, 0, 0, 0),
                 PartKind::Sealed { first, last, erased } => {
@@ -97,9 +97,8 @@ impl Shown {
         if part.len.is_some_and(|len| piece.from + u64::from(piece.len) > len) {
             return Err(ErrorKind::InvalidInput.into());
         }
-        let file = disk.open(&format!("{dir}/{}", part.name), OpenMode::Read)?;
         let mut bytes = vec![0; piece.len as usize];
-        file.read_exact_at(&mut bytes, piece.from)?;
+        part.read_bare(disk, dir, &mut bytes, piece.from)?;
         piece.put_head(out, &bytes);
         out.extend_from_slice(&bytes);
         Ok(())
@@ -142,6 +141,25 @@ impl Stores {
         }
     }
 
+    /// Writes all that a stream has in memory into files, which appear at once, and has it go on
+    /// in these. After an error it is as it was.
+    pub(crate) fn write_out(&self, group: u64, stream: &mut Stream) -> Result<(), String> {
+        let dir = store::dir(&stream.identity().account, stream.name(), group);
+        let (from, options) = (arriving(&dir), self.options(group, stream.config()));
+        let write = || -> Result<FileStore, Box<dyn std::error::Error>> {
+            remove_tree(&*self.disk, &from)?;
+            fill(FileStore::create(self.disk.clone(), &from, options)?, stream)?;
+            store::move_dir(&*self.disk, &from, &dir)?;
+            Ok(FileStore::open(self.disk.clone(), &dir, options)?.0)
+        };
+        let files = write().map_err(|e| {
+            [&from, &dir].into_iter().for_each(|dir| discard(&*self.disk, dir));
+            e.to_string()
+        })?;
+        stream.go_on_in(Box::new(files));
+        Ok(())
+    }
+
     /// Writes a checkpoint of this server into files of another one.
     fn stamp(
         &self,
@@ -166,6 +184,32 @@ impl Stores {
         file.finish_checkpoint(done.map_err(|e| e.to_string())?);
         Ok(())
     }
+}
+
+/// Makes all of `stream` durable in a new store.
+fn fill(mut files: FileStore, stream: &Stream) -> Result<(), StoreError> {
+    let (state, mut buf) = (stream.state(), BytesMut::new());
+    if state.first_seq > 1 {
+        files.set_first(state.first_seq);
+    }
+    let (all, mut last) = (Filter::default(), state.first_seq.saturating_sub(1));
+    while let Some(m) = stream.store().next(&all, last + 1)? {
+        put_message(&mut buf, &m.view());
+        files.append(&m.view(), &buf)?;
+        buf.clear();
+        last = m.seq;
+    }
+    if last < state.last_seq {
+        files.skip_to(state.last_seq, state.last_ts)?;
+    }
+    stream.checkpoint_app(&mut buf);
+    let (index, term) = stream.applied();
+    // Two: one damaged byte must not cost the stream.
+    for _ in 0..2 {
+        let done = files.begin_checkpoint(index, term, &buf)?.run()?;
+        files.finish_checkpoint(done);
+    }
+    Ok(())
 }
 
 /// Finishes at a start what a copy of the stream in `dir` came to. What did not arrive whole is

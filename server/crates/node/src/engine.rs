@@ -70,6 +70,8 @@ pub enum Input<A> {
     HandOver(u64),
     /// A tenth of a second has passed. Only for a server in a cluster.
     Tick,
+    /// Replicas may scrub so many bytes more.
+    Scrub(u64),
     /// The log takes nothing more: what other servers have as well goes on there.
     LogFailed,
     /// A change of the registry, for the engine that has its group, and who is told when it
@@ -122,6 +124,8 @@ pub struct Engine<A> {
     shared: BTreeSet<u64>,
     /// Those of them that are ticked.
     awake: BTreeSet<u64>,
+    /// Those that have blocks to scrub, and the bytes that were read ahead of time.
+    scrubbing: (BTreeSet<u64>, u64),
     /// Ticks so far.
     ticks: u64,
     servers: Arc<Servers>,
@@ -150,6 +154,7 @@ impl<A: Account> Engine<A> {
             shared: BTreeSet::new(),
             awake: BTreeSet::new(),
             ticks: 0,
+            scrubbing: <_>::default(),
             servers: Arc::default(),
             early: Vec::new(),
             missed: HashMap::new(),
@@ -231,6 +236,7 @@ impl<A: Account> Engine<A> {
                 self.give(io, group, Waiting::Visit(Box::new(tell)));
             }
             Input::Tick => self.tick(io),
+            Input::Scrub(bytes) => self.scrub(io, bytes),
             Input::LogFailed => {
                 self.with_meta(Meta::lost);
                 for group in self.shared.clone() {

@@ -6,17 +6,24 @@
 //!    are still the same, need not be fetched again.
 //! 3. It asks for the list once more: if too much was written meanwhile, the other server's log
 //!    does not follow on what was copied. Then there is another attempt, which takes what is new.
+//!
+//! If either store is encrypted, each file is collected in memory and then written as this store
+//! has it; the index comes last, for it says where things are in the blocks.
 
 use crate::copied::discard;
 use crate::room;
 use gust_cluster::view::{FileKind, MOST_PAGES, Piece, View, ViewId};
 use gust_storage::disk::{Disk, DiskFile, OpenMode};
+use gust_storage::encryption::whole;
+use gust_storage::store::file::{own_block, own_index};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
 /// Parts that are under way at the same time.
 const WINDOW: usize = 4;
+/// Most bytes of a file that is collected in memory: what a block can have.
+const MAX_BARE: u64 = 1 << 32;
 
 /// Blocks that are here whole and durable, by name: their bytes and hash.
 pub type Whole = BTreeMap<String, (u64, u64)>;
@@ -33,6 +40,8 @@ pub struct Fetch {
     /// Questions without an answer, all about the current file.
     asked: BTreeSet<Piece>,
     whole: Whole,
+    /// The files are not written as they come.
+    is_bare: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,6 +56,7 @@ enum Stage {
 
 struct Wanted {
     name: String,
+    kind: FileKind,
     len: u64,
     /// Of a block that never changes any more.
     hash: Option<u64>,
@@ -60,13 +70,33 @@ struct Current {
     file: Arc<dyn DiskFile>,
     /// What is below was asked for.
     next: u64,
+    /// What has come of a bare one.
+    bare: Vec<u8>,
+}
+
+impl Current {
+    /// Writes a bare file that is whole.
+    fn own(&mut self, disk: &dyn Disk, dir: &str) -> io::Result<()> {
+        let (Wanted { name, kind, .. }, bare) = (&self.wanted, &self.bare);
+        self.file = match kind {
+            FileKind::Sealed | FileKind::Open => {
+                let is_sealed = *kind == FileKind::Sealed;
+                return own_block(disk.encryption(), &*self.file, name, bare, is_sealed);
+            }
+            FileKind::Index | FileKind::BareIndex => {
+                whole::write(disk, &self.path, &[&own_index(disk, dir, bare)?])?
+            }
+            FileKind::Subjects | FileKind::Registry => whole::write(disk, &self.path, &[bare])?,
+        };
+        Ok(())
+    }
 }
 
 impl Fetch {
     /// Fetches the view `id` into the directory `dir`, where an earlier attempt left `whole`.
     pub fn new(dir: String, id: ViewId, whole: Whole) -> Self {
         let (files, current, asked) = <_>::default();
-        Self { id, dir, stage: Stage::List(false), files, current, asked, whole }
+        Self { id, dir, stage: Stage::List(false), files, current, asked, whole, is_bare: false }
     }
 
     /// Appends the next question, if there is one now.
@@ -141,9 +171,21 @@ impl Fetch {
             .filter(|(_, f)| !here.contains(f.name))
             .map(|(place, f)| {
                 let hash = (f.kind == FileKind::Sealed).then_some(f.hash);
-                (place, Wanted { name: f.name.to_owned(), len: f.len, hash })
+                (place, Wanted { name: f.name.to_owned(), kind: f.kind, len: f.len, hash })
             })
             .collect();
+        self.is_bare =
+            disk.encryption().is_on() || view.files().any(|f| f.kind == FileKind::BareIndex);
+        if self.is_bare {
+            if let Some(f) = view.files().find(|f| f.len > MAX_BARE) {
+                return Err(format!(
+                    "{} has {} bytes, too many to be encrypted anew",
+                    f.name, f.len
+                ));
+            }
+            let is_index = |kind| matches!(kind, FileKind::Index | FileKind::BareIndex);
+            self.files.make_contiguous().sort_by_key(|(_, f)| is_index(f.kind));
+        }
         self.whole.retain(|name, _| here.contains(name.as_str()));
         self.clear(disk).map_err(|e| writing(&self.dir, &e))?;
         self.stage = Stage::Files;
@@ -164,7 +206,13 @@ impl Fetch {
     fn take_piece(&mut self, disk: &dyn Disk, body: &[u8]) -> Result<(), String> {
         let (piece, bytes) = Piece::read_pages(body).ok_or("an answer holds no pages")?;
         let asked = self.asked.remove(&piece);
-        let current = self.current.as_ref().filter(|_| asked).ok_or(UNASKED)?;
+        let current = self.current.as_mut().filter(|_| asked).ok_or(UNASKED)?;
+        if self.is_bare {
+            let (from, end) = (piece.from as usize, piece.from as usize + bytes.len());
+            current.bare.resize(current.bare.len().max(end), 0);
+            current.bare[from..end].copy_from_slice(bytes);
+            return self.go_on(disk);
+        }
         let written = current.file.write_all_at(bytes, piece.from);
         written.map_err(|e| writing(&current.path, &e))?;
         self.go_on(disk)
@@ -174,6 +222,9 @@ impl Fetch {
     fn go_on(&mut self, disk: &dyn Disk) -> Result<(), String> {
         while self.asked.is_empty() && self.current.as_ref().is_none_or(|c| c.next == c.wanted.len)
         {
+            if let Some(current) = self.current.as_mut().filter(|_| self.is_bare) {
+                current.own(disk, &self.dir).map_err(|e| writing(&current.path, &e))?;
+            }
             if let Some(Current { path, file, wanted, .. }) = self.current.take() {
                 file.sync().map_err(|e| writing(&path, &e))?;
                 if let Some(hash) = wanted.hash {
@@ -191,7 +242,7 @@ impl Fetch {
             };
             let path = format!("{}/{}", self.dir, wanted.name);
             let file = disk.open(&path, OpenMode::Truncate).map_err(|e| writing(&path, &e))?;
-            self.current = Some(Current { place, wanted, path, file, next: 0 });
+            self.current = Some(Current { place, wanted, path, file, next: 0, bare: Vec::new() });
         }
         Ok(())
     }

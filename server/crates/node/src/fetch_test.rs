@@ -4,7 +4,10 @@ use super::*;
 use crate::copied::Shown;
 use gust_cluster::frame::{self, Next};
 use gust_storage::disk::hostile::HostileDisk;
-use gust_storage::store::file::{Part, PartKind};
+use gust_storage::encryption::{Cipher, DataKey, Encryption};
+use gust_storage::record::{MessageView, put_message};
+use gust_storage::store::file::{FileOptions, FileStore, Part, PartKind};
+use gust_storage::store::{Filter, StreamStore};
 
 const ID: ViewId = ViewId { group: 7, view: 8 };
 
@@ -169,4 +172,90 @@ fn what_nobody_asked_for_is_refused() {
     // What the checkpoint does not vouch for is not given.
     let beyond = Piece { place: 2, from: 0, len: 5, id: ID };
     assert!(shown.put_piece((&from, "from"), beyond, &mut Vec::new()).is_err());
+}
+
+/// A disk with the data key of this number, or with 0 without one.
+fn keyed(id: u8) -> HostileDisk {
+    let key = DataKey { id: id.into(), cipher: Cipher::Aes, secret: [id; 32].into() };
+    let keys = (id > 0).then_some(key).into_iter().collect();
+    HostileDisk::new(1).encrypted(Encryption::new(keys, [id; 16]))
+}
+
+fn secret(seq: u64) -> String {
+    format!("secret.{seq}")
+}
+
+/// Appends 100 messages of 10 kB, erases one, and makes a checkpoint.
+fn grow(store: &mut FileStore, app: &[u8]) -> Shown {
+    let first = store.state().last_seq + 1;
+    for seq in first..first + 100 {
+        let (subject, payload) = (secret(seq), secret(seq).repeat(1000));
+        let (subject, payload) = (subject.as_bytes(), payload.as_bytes());
+        let (m, mut raw) =
+            (MessageView { seq, ts: 1, subject, headers: b"", payload }, <_>::default());
+        put_message(&mut raw, &m);
+        store.append(&m, &raw).unwrap();
+    }
+    store.remove(first + 49, true).unwrap();
+    let mut done = store.begin_checkpoint(1, 1, app).unwrap().run().unwrap();
+    let parts = std::mem::take(&mut done.parts).into();
+    store.finish_checkpoint(done);
+    Shown { index: 1, term: 1, run: 1, parts }
+}
+
+fn scrub(store: &FileStore) -> Vec<u64> {
+    let mut from = 0;
+    while let Some(job) = store.begin_scrub(from) {
+        from = job.extent().0 + 1;
+        store.finish_scrub(job.run());
+    }
+    store.unreadable()
+}
+
+#[test]
+fn a_store_goes_from_key_to_key_and_is_never_plain_where_there_is_one() {
+    // Index and blocks take several pieces.
+    let app = b"secret".repeat(200_000);
+    for compress in [false, true] {
+        let options = FileOptions { block_size: 1200 << 10, compress, ..FileOptions::default() };
+        let mut from = keyed(0);
+        let mut store = FileStore::create(Arc::new(from.clone()), "from", options).unwrap();
+        for key in [1, 2, 0, 3] {
+            let (shown, to) = (grow(&mut store, &app), keyed(key));
+            let mut fetch = begin(&to, Whole::new(), &list(&from, &shown)).unwrap();
+            run(&mut fetch, (&from, &shown, &to), || {});
+            for file in to.list("to").unwrap() {
+                let bytes = read(&to, &format!("to/{}", file.name));
+                assert_eq!(bytes.windows(6).any(|w| w == b"secret"), key == 0, "{}", file.name);
+            }
+            to.rename("to", "from").unwrap();
+            let (copy, found, report) =
+                FileStore::open(Arc::new(to.clone()), "from", options).unwrap();
+            assert!(report.damaged.is_empty() && found.unwrap().app == app, "{report:?}");
+            assert_eq!((copy.state(), scrub(&copy)), (store.state(), vec![]));
+            for seq in 1..=copy.state().last_seq {
+                let found = copy.next(&Filter::new(vec![format!("*.{seq}").into()]), 0).unwrap();
+                assert!(
+                    found.map(|m| m.payload)
+                        == (seq % 100 != 50).then(|| secret(seq).repeat(1000).into())
+                );
+            }
+            (from, store) = (to, copy);
+        }
+    }
+}
+
+#[test]
+fn a_scrub_finds_what_cannot_be_read() {
+    for (key, block) in [(0, 2), (0, 3), (1, 2), (1, 3)] {
+        let options = FileOptions { block_size: 600 << 10, ..FileOptions::default() };
+        let disk = keyed(key);
+        let mut store = FileStore::create(Arc::new(disk.clone()), "from", options).unwrap();
+        let name = grow(&mut store, b"").parts[block].name.clone();
+        disk.flip_bit(&format!("from/{name}"), 30_000, 1).unwrap();
+        let found = scrub(&store);
+        store.release_caches();
+        let lost: Vec<u64> = (1..=100).filter(|seq| store.load(*seq).is_err()).collect();
+        assert!(!found.is_empty() && found == lost, "{found:?} {lost:?}");
+    }
 }

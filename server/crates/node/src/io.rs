@@ -21,7 +21,9 @@ use gust_jetstream::tally::Tally;
 use gust_raft::eraftpb::Message;
 use gust_raft::{Committed, Ticket};
 use gust_storage::store::StoreError;
-use gust_storage::store::file::{CheckpointDone, CheckpointJob, CompactionDone, CompactionJob};
+use gust_storage::store::file::{
+    CheckpointDone, CheckpointJob, CompactionDone, CompactionJob, ScrubDone, ScrubJob,
+};
 use gust_storage::wal::{Lsn, WalRecord};
 use std::collections::VecDeque;
 use std::io;
@@ -333,6 +335,8 @@ pub enum Job {
     Checkpoint(CheckpointJob, Lsn),
     /// Copies what is left of a few blocks into one.
     Compaction(CompactionJob),
+    /// Reads a block to see whether it is whole.
+    Scrub(ScrubJob),
     /// Writes a snapshot of the registry that covers the log below this lsn.
     Snapshot(SnapshotJob, Lsn),
 }
@@ -343,6 +347,8 @@ pub enum JobDone {
     Checkpoint(Result<CheckpointDone, StoreError>, Lsn),
     /// The copy is durable, or failed.
     Compaction(Result<CompactionDone, StoreError>),
+    /// The block was read; `None`: that panicked.
+    Scrub(Option<ScrubDone>),
     /// The snapshot is durable, or failed.
     Snapshot(io::Result<()>, Lsn),
 }
@@ -354,6 +360,7 @@ impl Job {
         match self {
             Job::Checkpoint(job, lsn) => JobDone::Checkpoint(caught(|| job.run()), lsn),
             Job::Compaction(job) => JobDone::Compaction(caught(|| job.run())),
+            Job::Scrub(job) => JobDone::Scrub(caught(|| Ok(job.run())).ok()),
             Job::Snapshot(job, lsn) => {
                 let done = catch_unwind(AssertUnwindSafe(|| job.run()));
                 JobDone::Snapshot(done.unwrap_or_else(|_| Err(internal())), lsn)

@@ -31,7 +31,7 @@ pub struct Lane<W> {
     first: Queue<W>,
     queue: Queue<W>,
     written: Vec<W>,
-    /// Something of `first` was written and not synced.
+    /// Something of `first`, or a vote, was written and not synced.
     first_unsynced: bool,
     full: bool,
     /// Ask for checkpoints when the log holds more than this.
@@ -125,7 +125,8 @@ impl<W> Lane<W> {
             match self.wal.append(&rest[..n]) {
                 Ok(_) => {
                     done += n;
-                    self.first_unsynced |= first;
+                    let is_vote = |r: &WalRecord| matches!(r, WalRecord::Replica { state, .. } if !state.is_only());
+                    self.first_unsynced |= first || rest[..n].iter().any(is_vote);
                 }
                 Err(e) if !e.is_disk_full() => return Err(e),
                 // In smaller pieces some of it goes into the log's spare room.
@@ -162,7 +163,8 @@ impl<W> Lane<W> {
 
     /// Whether something of [`Lane::submit_first`] was written that no sync covers. Files
     /// are made and removed because of it, so it must not be [handed
-    /// back](Lane::hand_back) before.
+    /// back](Lane::hand_back) before. The same holds for a vote: who forgot it could help two to
+    /// lead in one term.
     pub fn must_sync(&self) -> bool {
         self.first_unsynced
     }

@@ -321,7 +321,8 @@ impl Recovering {
         if !asset.is_on(self.council.replica.max(FOUNDER)) {
             return;
         }
-        if record.is_in_memory(&config) {
+        // One that has files was given replicas, which the registry may not know yet.
+        if record.is_in_memory(&config) && !store::is_there(&*self.stores.disk, record, &config) {
             // Memory streams end with the process. Where others know of them they begin anew.
             match asset.members.is_empty() {
                 true => self.registry.remove_in_memory(group),

@@ -3,7 +3,7 @@
 use crate::call::{StreamCall, StreamMail};
 use crate::engine::{Engine, Input, Next};
 use crate::io::{Around, Gate, Io, Output, Outputs};
-use crate::member::{Member, settings};
+use crate::member::{Held, Member, settings};
 use crate::{Room, Servers};
 use bytes::Bytes;
 use gust_jetstream::config::StreamConfig;
@@ -44,6 +44,14 @@ impl Around<Nobody> for Clock {
     }
 }
 
+/// A replica that has nothing.
+fn empty(id: u64) -> Member<Nobody> {
+    let config = StreamConfig { name: "S".to_owned(), ..StreamConfig::default() };
+    let stream = Stream::new(Identity::default(), config, Box::new(MemoryStore::new()));
+    let group = Group::member(settings(GROUP, id, vec![1, 2, 3]), Restored::default());
+    Member::new(stream, group.unwrap(), Arc::new(Nobody), false).among_others(None)
+}
+
 /// The servers 1 to 3, with disks and links that take no time.
 struct Three {
     engines: [Engine<Nobody>; 3],
@@ -56,7 +64,7 @@ struct Three {
     answers: Vec<(u64, String)>,
     /// Who opened the gates last.
     opened: u64,
-    /// Who asked to be made anew.
+    /// Who is to be made anew.
     renewed: Vec<u64>,
 }
 
@@ -68,11 +76,7 @@ impl Three {
         let mut three =
             Three { engines, clock, loses: |_| false, said: 0, answers, opened: 0, renewed };
         for id in 1..=3 {
-            let config = StreamConfig { name: "S".to_owned(), ..StreamConfig::default() };
-            let stream = Stream::new(Identity::default(), config, Box::new(MemoryStore::new()));
-            let group = Group::member(settings(GROUP, id, vec![1, 2, 3]), Restored::default());
-            let member = Member::new(stream, group.unwrap(), Arc::new(Nobody), false);
-            three.input(id, Input::Add(Box::new(member.among_others(None))));
+            three.input(id, Input::Add(Box::new(empty(id))));
         }
         three.tick(1);
         assert_eq!(three.leaders(), [1]);
@@ -109,7 +113,9 @@ impl Three {
             Output::Log(submission) => return Some((id, Input::Durable(submission.tickets, 1))),
             Output::Forward { to, mail, .. } => return Some((to, Input::Call(*mail))),
             Output::Gate { gate: Gate::Open, .. } => self.opened = id,
-            Output::Renew { member, .. } => self.renewed.push(member),
+            Output::Renew { member, .. } if !self.renewed.contains(&member) => {
+                self.renewed.push(member)
+            }
             Output::Effects(effects) => {
                 for effect in effects.list {
                     let Effect::Publish(o) = effect else { continue };
@@ -126,6 +132,7 @@ impl Three {
         for _ in 0..times {
             self.clock.0 += 100_000_000;
             (1..=3).for_each(|id| self.input(id, Input::Tick));
+            (1..=3).for_each(|id| self.input(id, Input::Scrub(1)));
         }
     }
 
@@ -169,7 +176,7 @@ fn an_idle_group_speaks_once_in_ten_seconds_and_works_at_once() {
     let mut three = Three::dormant();
     three.said = 0;
     three.tick(1000);
-    assert_eq!(three.said, 10 * 4, "a heartbeat to two, and their answers");
+    assert_eq!(three.said, 10 * 6, "a heartbeat to two, their answers and reports");
     three.publish(1, "a");
     assert!((1..=3).all(|id| !three.member(id).is_dormant()));
 }
@@ -290,4 +297,57 @@ fn a_get_waits_a_moment_for_the_sequence_it_names() {
     three.tick(3);
     three.expect(2, "new");
     three.expect(2, "412");
+}
+
+#[test]
+fn who_differs_from_a_quorum_is_made_anew_also_if_it_leads() {
+    for drifter in [1, 3] {
+        let mut three = Three::new();
+        three.publish(1, "a");
+        three.tick(200);
+        assert!(three.renewed.is_empty());
+        three.visit(drifter, |member| drop(member.stream.store_mut().remove(1, false)));
+        three.tick(600);
+        assert_eq!(three.renewed, [drifter]);
+        assert!(three.member(three.opened).fault().is_some_and(|why| why.contains("differ")));
+    }
+}
+
+#[test]
+fn nobody_is_given_up_for_drift_that_no_quorum_can_judge() {
+    let mut three = Three::new();
+    three.publish(1, "a");
+    three.publish(1, "b");
+    for id in [1, 2] {
+        three.visit(id, move |member| drop(member.stream.store_mut().remove(id, false)));
+    }
+    three.tick(300);
+    assert!(three.renewed.is_empty() && three.member(1).fault().is_some());
+}
+
+#[test]
+fn who_lacks_what_it_confirmed_is_made_anew() {
+    let mut three = Three::new();
+    three.publish(1, "a");
+    three.input(3, Input::Add(Box::new(empty(3))));
+    three.tick(110);
+    assert_eq!(three.renewed, [3]);
+}
+
+#[test]
+fn who_may_have_forgotten_waits_a_minute_for_who_has_it_and_then_that_one_follows() {
+    let mut three = Three::new();
+    three.loses = |m| m.to == 3;
+    three.publish(1, "on 1 and 2");
+    three.loses = |m| m.from == 1 || m.to == 1;
+    let held = Held { why: "a power cut".to_owned(), last_seq: 0 };
+    three.input(2, Input::Add(Box::new(empty(2).doubted(held))));
+    [2, 3].into_iter().for_each(|id| three.input(id, Input::Left(1)));
+    three.tick(590);
+    assert!(three.leaders().is_empty());
+    three.tick(50);
+    assert_eq!(three.leaders(), [3]);
+    three.loses = |_| false;
+    three.tick(130);
+    assert_eq!(three.renewed, [1]);
 }

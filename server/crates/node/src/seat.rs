@@ -327,7 +327,7 @@ fn hand<A: Account>(
         Waiting::Place(mut unused) => {
             let Some(placement) = unused.placement.take() else { return 0 };
             // Also one that panicked: what it has is not another one's.
-            if !member.place(Placement::clone(&placement)) {
+            if !member.place(Placement::clone(&placement), &unused.stores) {
                 member.guarded(io, Member::leave);
                 unused.placement = Some(placement);
                 *ended = Some(Ended::Replaced(unused));

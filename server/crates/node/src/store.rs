@@ -105,7 +105,7 @@ impl Stores {
         Self { disk, domain, layout, upper: Arc::default() }
     }
 
-    fn options(&self, group: u64, config: &StreamConfig) -> FileOptions {
+    pub(crate) fn options(&self, group: u64, config: &StreamConfig) -> FileOptions {
         let by_limits = || FileOptions {
             compress: config.compression == Compression::S2,
             ..FileOptions::for_max_bytes(config.max_bytes)
@@ -373,7 +373,7 @@ fn undo_restore(disk: &dyn Disk, record: &AssetRecord) {
     }
 }
 
-fn move_dir(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
+pub(crate) fn move_dir(disk: &dyn Disk, from: &str, to: &str) -> io::Result<()> {
     remove_tree(disk, to)?;
     let parent = to.rsplit_once('/').map_or("", |(parent, _)| parent);
     disk.create_dir_all(parent)?;

@@ -1,7 +1,7 @@
 //! Which servers have a stream: more or fewer of them, and others. The registry says who is to
 //! have it; the stream's leader sees to the rest while it is used (`gust_node::member`).
 
-use super::place::{ENCRYPTED, replicas};
+use super::place::replicas;
 use super::{Answer, Request};
 use crate::jetstream::fleet;
 use gust_jetstream::api::Endpoint;
@@ -11,10 +11,6 @@ use gust_jetstream::config::{StorageType, StreamConfig};
 use gust_jetstream::error::{self, ApiError};
 use gust_node::assets::{Asset, AssetChange};
 use gust_node::candidates::Rule;
-
-/// Why a stream in memory stays on its server.
-pub(super) const IN_MEMORY: &str = "a stream in the memory of one server cannot get replicas: make one with \
-                         replicas that reads from it";
 
 /// The servers that are to have a stream.
 pub(super) struct Plan {
@@ -63,7 +59,6 @@ impl Request {
         if is_moving(&asset) {
             return Err(error::stream_move_in_progress());
         }
-        self.check_movable(&asset)?;
         let (group, instead) = (asset.group, asset.target().to_vec());
         if servers.len() > wanted {
             // Who leads stays, and then who is there.
@@ -143,16 +138,6 @@ impl Request {
             storage if more <= 0 || all.all(|c| c.has_room(storage, more)) => Ok(()),
             StorageType::File => Err(error::storage_resources_exceeded()),
             StorageType::Memory => Err(error::memory_resources_exceeded()),
-        }
-    }
-
-    pub(super) fn check_movable(&self, asset: &Asset) -> Result<(), ApiError> {
-        if !asset.is_shared() && asset.config.storage == StorageType::Memory {
-            return Err(error::cluster_no_peers(IN_MEMORY));
-        }
-        match self.js.stores.disk.encryption().is_on() {
-            true => Err(error::cluster_no_peers(ENCRYPTED)),
-            false => Ok(()),
         }
     }
 }

@@ -361,15 +361,9 @@ fn check_among(js: &JetStream, config: &StreamConfig, servers: usize) -> Result<
         );
         return Err(error::cluster_no_peers(why));
     }
-    match wanted > 1 && js.stores.disk.encryption().is_on() {
-        true => Err(error::cluster_no_peers(ENCRYPTED)),
-        false => Ok(()),
-    }
+    Ok(())
 }
 
-/// Why an encrypted store keeps one replica of a stream.
-pub(super) const ENCRYPTED: &str = "streams of an encrypted store have one replica in this version: use \
-                         num_replicas 1, or servers without jetstream { key }";
 /// A list of streams with those that other servers listed. Of `names`, all that they were
 /// asked for, it says which are missing.
 pub(super) fn merge_streams(answer: &[u8], others: Vec<Value>, names: Vec<String>) -> Bytes {

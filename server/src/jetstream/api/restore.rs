@@ -6,7 +6,6 @@
 //! in the registry and handed to its shard: a restore is there as a whole or not
 //! at all. In its place it carries a mark until it is recorded.
 
-use super::members::IN_MEMORY;
 use super::surroundings::View;
 use super::{Answer, Request, place, stamp};
 use crate::account::AccountState;
@@ -51,9 +50,6 @@ impl Request {
             stream_change::restore(&request.config, name, &view)
         })?;
         place::check_replicas(&self.js, &config)?;
-        if config.num_replicas > 1 && config.storage == StorageType::Memory {
-            return Err(error::cluster_no_peers(IN_MEMORY));
-        }
         self.permit(|user| rights::stream(&config, None, user))?;
         let id = self.server().nuid();
         let subject = format!("$JS.SNAPSHOT.RESTORE.{name}.{id}");

@@ -39,7 +39,7 @@ impl Shell {
 
     /// A tenth of a second has passed.
     pub fn tick(&mut self) {
-        self.inbox.iter_mut().for_each(|inbox| inbox.push_back(Input::Tick));
+        self.inbox.iter_mut().for_each(|inbox| inbox.extend([Input::Tick, Input::Scrub(8 << 10)]));
     }
 
     /// The node with that replica of the registry is gone.

@@ -302,6 +302,12 @@ impl Stream {
         self.store = store;
     }
 
+    /// Goes on in `store`, which holds the same messages as its own.
+    pub fn go_on_in(&mut self, store: Box<dyn StreamStore>) {
+        debug_assert_eq!(self.store.state().msgs, store.state().msgs);
+        self.store = store;
+    }
+
     /// Gives the store back and ends this replica's stream.
     pub fn into_store(self) -> Box<dyn StreamStore> {
         self.store

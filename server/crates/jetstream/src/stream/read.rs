@@ -197,6 +197,18 @@ impl Stream {
         }
         Ok(super::dedupe::siphash128(super::dedupe::Key(0, 0), &out))
     }
+
+    /// A number that replicas have in common when they have applied the same entries: over the
+    /// totals and where the consumers are. No message is compared.
+    pub fn digest(&self) -> u64 {
+        let s = self.store.state();
+        let own = [self.applied.1, s.msgs, s.bytes, s.first_seq, s.last_seq];
+        let consumers = self.consumers.iter().filter(|c| !c.config().mem_storage).flat_map(|c| {
+            let state = c.state();
+            [state.next, state.pending.len() as u64, state.redelivered.len() as u64]
+        });
+        own.into_iter().chain(consumers).fold(0, super::consumers::mix)
+    }
 }
 
 /// Whether the consumer shows up in lists and counts: all but those that come and go

@@ -21,6 +21,8 @@ const RESIGNING: usize = 100;
 /// Ticks in a second, and seconds between two looks at a dormant group.
 const SECOND: u64 = 10;
 const LOOK: u64 = 10;
+/// Streams that are scrubbed side by side, where their blocks are small.
+const SCRUBBING: usize = 32;
 
 impl<A: Account> Engine<A> {
     /// The raft group of a stream that is not away, or of the registry: for the simulator's judge.
@@ -162,6 +164,26 @@ impl<A: Account> Engine<A> {
                 self.shared.remove(&group);
             }
             self.with_idle(io, group, |member, _| member.look_up());
+            if self.get(group).is_some_and(|member| member.wants_scrub(io.around.now())) {
+                self.scrubbing.0.insert(group);
+            }
+        }
+    }
+
+    /// Has about so many `bytes` scrubbed. What a large block takes more is saved afterwards.
+    pub(super) fn scrub(&mut self, io: &mut Io<'_, A>, bytes: u64) {
+        self.scrubbing.1 = self.scrubbing.1.saturating_sub(bytes);
+        for group in self.scrubbing.0.iter().copied().take(SCRUBBING).collect::<Vec<_>>() {
+            if self.scrubbing.1 >= bytes {
+                return;
+            }
+            let mut read = None;
+            self.with_idle(io, group, |member, io| read = member.scrub(io));
+            match read {
+                Some(read) => self.scrubbing.1 += read,
+                // One that is only away is found again.
+                None => drop(self.scrubbing.0.remove(&group)),
+            }
         }
     }
 

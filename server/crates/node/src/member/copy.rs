@@ -88,10 +88,11 @@ impl<A: Account> Member<A> {
         taken.is_some_and(|t| t.arrived.is_some())
     }
 
-    /// Whether something is being written into its files.
+    /// Whether a job is at work on its files.
     pub(crate) fn is_writing(&mut self) -> bool {
+        let has_job = self.coverage.is_running() || self.is_scrubbing();
         let store = self.stream.store_mut().as_file();
-        self.coverage.is_running() || store.is_some_and(|f| f.is_compacting())
+        has_job || store.is_some_and(|f| f.is_compacting())
     }
 
     /// Lets go of all that is applied of the log, as if much had been written behind it.
@@ -243,6 +244,7 @@ impl<A: Account> Member<A> {
                     // Its blocks are others now.
                     if let Some(peers) = &mut member.peers {
                         peers.copies.run = 0;
+                        (peers.audit.scrub, peers.audit.mark) = <_>::default();
                     }
                     match member.group.resume(&offer) {
                         Ok(()) => io.out.push(Output::Copied { group, from }),

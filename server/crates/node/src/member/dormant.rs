@@ -103,6 +103,7 @@ impl<A: Account> Member<A> {
         let has_all = |id| self.group.matched(id) == Some(self.group.last_index());
         self.leading
             && !peers.servers.is_leaving
+            && !peers.audit.has_findings()
             && self.group.members().voters_outgoing.is_empty()
             && self.placement.as_ref().is_none_or(|p| p.is_met(self.group.members()))
             && self.others().all(|id| has_all(id) || !peers.servers.is_up(id))

@@ -2,6 +2,7 @@
 //! reach far, reading a lot, capturing a checkpoint of much.
 
 use super::Member;
+use super::audit::MARK;
 use crate::io::{Account, Io};
 use crate::mistake::{Mistake, makes};
 use crate::subjects::direct_subject;
@@ -167,6 +168,9 @@ impl<A: Account> Member<A> {
     ) {
         changes.iter().for_each(|entry| self.group.apply_change(entry));
         self.group.applied(applied.last);
+        if let Some((peers, mark)) = self.peers.as_mut().zip(applied.mark) {
+            peers.audit.mark = mark;
+        }
         match self.is_shared() {
             true => self.cover(),
             // A single voter never needs its applied entries again.
@@ -194,6 +198,8 @@ struct Applied {
     /// Its term.
     term: u64,
     failed: Option<ApplyError>,
+    /// Index and digest of the last [`MARK`] among them.
+    mark: Option<(u64, u64)>,
 }
 
 impl Applied {
@@ -206,6 +212,9 @@ impl Applied {
                 done.failed = stream.apply(c.index, c.term, data, cx).err();
             }
             (done.last, done.term) = (c.index, c.term);
+            if c.index.is_multiple_of(MARK) {
+                done.mark = Some((c.index, stream.digest()));
+            }
         }
         done
     }

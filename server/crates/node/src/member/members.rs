@@ -5,20 +5,25 @@ use super::{Member, replica};
 use crate::io::{Account, Io, Output};
 use crate::mistake::{Mistake, makes};
 use crate::placement::{Next, Placement};
+use crate::store::Stores;
 use gust_jetstream::registry::server_of;
 use gust_raft::eraftpb::{ConfChangeV2, ConfState};
 use gust_raft::{Finish, ResumeError};
+use std::sync::Arc;
 
 /// Who lacks no more entries than this may vote.
 pub(super) const NEAR: u64 = 64;
+/// Time between two attempts to write a stream from memory into files, ns.
+const AGAIN: i64 = 10_000_000_000;
 
 impl<A: Account> Member<A> {
     /// The registry says which replicas there are to be. Whether this one is among them: another
     /// one on this server is to take its place otherwise.
-    pub(crate) fn place(&mut self, placement: Placement) -> bool {
+    pub(crate) fn place(&mut self, placement: Placement, stores: &Arc<Stores>) -> bool {
         let is_me = !self.is_shared() || self.group.node() == placement.me;
         if is_me {
             self.placement = Some(Box::new(placement));
+            self.to_files = self.memory.then(|| (stores.clone(), 0));
         }
         is_me
     }
@@ -37,6 +42,32 @@ impl<A: Account> Member<A> {
     /// Whether it is about to become one of several. Nothing new is logged before.
     pub(super) fn is_to_join(&self) -> bool {
         !self.is_shared() && !self.memory && self.sleep.is_none() && self.placement.is_some()
+    }
+
+    /// Gives files to one in memory that is to have replicas: those must not forget what they
+    /// have confirmed. Who wants something of it waits meanwhile.
+    pub(super) fn leave_memory(&mut self, now: i64) {
+        let is_ready = self.leading
+            && self.sleep.is_none()
+            && self.group.applied_index() == self.group.last_index();
+        let Some((stores, _)) = self.to_files.take_if(|(_, at)| is_ready && *at <= now) else {
+            return;
+        };
+        self.leave_for(Box::new(move |member, now| {
+            let written = stores.write_out(member.group.id(), &mut member.stream);
+            Box::new(move |member, io| {
+                if let Err(why) = written {
+                    member.to_files = Some((stores, now + AGAIN));
+                    let label = member.label();
+                    return tracing::error!(
+                        "{label}: making files for its replicas: {why}; it is tried again"
+                    );
+                }
+                member.unbooking().into_iter().for_each(|output| io.out.push(output));
+                (member.booked, member.memory) = (0, false);
+                io.out.push(Output::Founded(member.group.id()));
+            })
+        }));
     }
 
     /// Makes one that was alone a replica with a name, once nothing is under way. It leads on.

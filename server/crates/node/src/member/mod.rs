@@ -6,6 +6,7 @@ use crate::coverage::Coverage;
 use crate::io::{Account, Around, Gate, Io, Output, Submission, Tier, Told};
 use crate::mistake::{Mistake, makes};
 use crate::placement::Placement;
+use crate::store::Stores;
 use crate::subjects;
 use bytes::Bytes;
 use callers::Callers;
@@ -21,6 +22,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+mod audit;
 mod callers;
 mod condition;
 mod copy;
@@ -88,6 +90,8 @@ pub struct Member<A> {
     peers: Option<Box<replica::Peers>>,
     /// The replicas it is to have, if it is or becomes one of several.
     placement: Option<Box<Placement>>,
+    /// It is in memory and needs files for that: where, and from when on to try.
+    to_files: Option<(Arc<Stores>, i64)>,
 }
 
 impl<A: Account> Member<A> {
@@ -119,6 +123,7 @@ impl<A: Account> Member<A> {
             backlog: VecDeque::new(),
             peers: None,
             placement: None,
+            to_files: None,
         }
     }
 

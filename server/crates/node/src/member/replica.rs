@@ -3,9 +3,9 @@
 //! A replica that lost something, or may have, is silent: it neither votes nor answers, and
 //! the others go on without it.
 
+use super::audit::{Audit, REPORT};
 use super::dormant::{Dormancy, Word};
 use super::hand_over::{self, HandOver};
-use super::members::NEAR;
 use super::{Held, Member};
 use crate::assets::AssetRecord;
 use crate::coverage::Coverage;
@@ -19,7 +19,7 @@ use crate::unused::Unused;
 use gust_jetstream::config::{ConsumerConfig, RetentionPolicy};
 use gust_jetstream::consumer::Stop;
 use gust_jetstream::stream::is_public;
-use gust_raft::eraftpb::{ConfState, Message, MessageType};
+use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{Group, RestoreError, Restored, Settings};
 use gust_storage::wal::Lsn;
 use std::sync::Arc;
@@ -31,10 +31,8 @@ const ELECTION: usize = 30;
 const HEARTBEAT: usize = 10;
 /// The same until a replica whose losses are accepted goes on although others may have more,
 const ALONE: u32 = 600;
-/// and until one does that need not have lost anything.
+/// and until one does that need not have lost anything, if all others are there.
 const DOUBTED: u32 = 100;
-/// The same that consumers wait at a damaged message for somebody else to lead.
-const NEEDED: u32 = 50;
 /// The same between two attempts of a leader without room to have another one lead.
 const ROOM: u32 = 100;
 /// The same that an election which is under way is not disturbed.
@@ -63,8 +61,10 @@ pub(super) struct Peers {
     full: u32,
     /// The same that a silent one has heard of no leader.
     unheard: u32,
-    /// The same that the others could not go on without it, which leads.
-    needed: u32,
+    /// Of these, since the servers of all replicas are up.
+    together: u32,
+    /// What is known of damage and drift.
+    pub audit: Audit,
     /// It may have lost something, and nothing shows that it has.
     doubted: bool,
     /// Whether it has what the others have.
@@ -214,7 +214,12 @@ impl<A: Account> Member<A> {
         match kind {
             MessageType::MsgReadIndex => return self.tell_read_index(io, message),
             MessageType::MsgReadIndexResp => return self.take_read_index(&message),
+            REPORT => return self.take_report(io, message),
             _ => self.note_sender(&message),
+        }
+        if let Some(why) = self.contradiction(&message) {
+            self.group.step_down();
+            return self.retire(io, why.to_owned());
         }
         let lacks =
             kind == MessageType::MsgRequestPreVote && message.index < self.group.last_index();
@@ -226,6 +231,9 @@ impl<A: Account> Member<A> {
             tracing::debug!("{}: {e}", self.label());
         }
         self.note_word(io, word, from, term);
+        if kind == MessageType::MsgHeartbeat {
+            self.report(io, from);
+        }
         let has_none = self.leader().is_none();
         if let Some(peers) = self.peers.as_mut().filter(|_| has_none) {
             if self.group.term() != before {
@@ -287,11 +295,16 @@ impl<A: Account> Member<A> {
     /// A tenth of a second has passed.
     pub(crate) fn tick(&mut self, io: &mut Io<'_, A>) {
         self.count_hand_over();
+        self.leave_memory(io.around.now());
         if !self.has_a_say() {
+            // One that is away may have what this one has forgotten.
+            let are_all_up =
+                self.peers.as_ref().is_some_and(|p| self.others().all(|id| p.servers.is_up(id)));
             if let Some(peers) = &mut self.peers {
                 peers.unheard += 1;
+                peers.together = if are_all_up { peers.unheard.min(peers.together + 1) } else { 0 };
                 // Nobody has what it lacks, and that is accepted.
-                if peers.unheard >= if peers.doubted { DOUBTED } else { ALONE } {
+                if peers.unheard >= ALONE || peers.doubted && peers.together >= DOUBTED {
                     self.go_on_without();
                 }
             }
@@ -302,7 +315,7 @@ impl<A: Account> Member<A> {
         self.seek_leader(io.around.random());
         self.note_role(io);
         self.note_progress();
-        self.note_damage(io);
+        self.act_on_findings(io);
         self.make_way(io);
         self.arrange(io);
         self.note_founded(io);
@@ -316,32 +329,6 @@ impl<A: Account> Member<A> {
         let Some(peers) = &mut self.peers else { return };
         let has_leader = self.group.leader().is_some_and(|leader| leader != peers.gone);
         peers.current.tick(has_leader && (self.leading || !leads), applied, copies);
-    }
-
-    /// What cannot be read here others may have whole: if they can go on without this replica it
-    /// stops, so that one of them leads, and is made anew.
-    fn note_damage(&mut self, io: &mut Io<'_, A>) {
-        if !self.leading {
-            return;
-        }
-        let ConfState { voters, voters_outgoing, .. } = self.group.members();
-        let me = self.group.node();
-        let follows = |id: &&u64| self.group.follows(**id, NEAR) && self.group.hears(**id);
-        let others = voters.iter().filter(|id| **id != me).filter(follows).count();
-        let can = voters_outgoing.is_empty() && 2 * others > voters.len();
-        let Some(peers) = &mut self.peers else { return };
-        peers.needed = if can { 0 } else { peers.needed + 1 };
-        // Those of a new leader follow in a moment.
-        self.stream.wait_at_damage(voters.len() > 1 && peers.needed < NEEDED);
-        if can && let Some(seq) = self.stream.store().unreadable().first() {
-            let why = format!("message {seq} is damaged on disk here");
-            tracing::error!("{}: {why}: the others go on without this replica", self.label());
-            self.with_cx(io, |stream, cx| {
-                // Who waits for messages is told to ask again.
-                stream.stop(Stop::StepDown, cx);
-                stream.fail(why, cx);
-            });
-        }
     }
 
     /// Whether it has what the others have, or had when it came back.
@@ -437,13 +424,15 @@ impl<A: Account> Member<A> {
         self.refused.clear();
         self.traced.clear();
         self.on_leading.clear();
+        self.peers.iter_mut().for_each(|peers| peers.audit.forget_reports());
     }
 
     /// It leads from now on.
     pub(super) fn was_elected(&mut self, io: &mut Io<'_, A>) {
         let term = self.group.term();
         if let Some(peers) = &mut self.peers {
-            (peers.led, peers.needed) = (term, 0);
+            peers.led = term;
+            peers.audit.forget_reports();
             self.stream.wait_at_damage(self.group.members().voters.len() > 1);
             self.tell_election(io, Outcome::Won);
         }

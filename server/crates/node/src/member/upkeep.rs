@@ -39,10 +39,10 @@ impl<A: Account> Member<A> {
         self.is_copied() || self.is_to_be_replaced()
     }
 
-    /// What is wrong with it until a restart.
+    /// What is wrong with it until a restart or a repair.
     pub fn fault(&self) -> Option<&str> {
         let broken = self.coverage.is_broken().then_some(NO_CHECKPOINTS);
-        self.stream.poisoned().or(broken)
+        self.stream.poisoned().or(broken).or_else(|| self.peers.as_ref()?.audit.drift())
     }
 
     /// Whether messages or files were given up since this was asked last.
@@ -144,6 +144,10 @@ impl<A: Account> Member<A> {
                 let done = result.is_ok();
                 self.compacted(result);
                 done
+            }
+            JobDone::Scrub(done) => {
+                self.scrubbed(done);
+                false
             }
             // The registry's.
             JobDone::Snapshot(..) => false,

@@ -6,8 +6,10 @@ use crate::assets::{AssetRecord, Registry};
 use crate::io::Account;
 use crate::member::{Held, Member};
 use crate::placement::Placement;
+use crate::store;
 use crate::unused::Unused;
 use gust_jetstream::registry::{is_shared, made_at};
+use gust_storage::disk::{Disk, OpenMode};
 use gust_storage::wal::Lsn;
 use std::sync::Arc;
 
@@ -82,10 +84,12 @@ impl Recovering {
                 Err(e) => return Err(format!("JetStream stream {}: {e}", config.name)),
             };
             let account = host.account(&found.stream.identity().account);
+            let dir = store::dir(&found.stream.identity().account, &config.name, group);
+            let (disk, term) = (&*self.stores.disk, raft.term());
             let member = Member::new(found.stream, raft, account, false);
             let has_others = placement.as_ref().is_some_and(|p| p.target.len() > 1);
             let member = match found.id {
-                Some(_) if has_others && self.is_doubtful => {
+                Some(_) if has_others && is_doubted(disk, &dir, term, self.is_doubtful) => {
                     let held = Held { why: UNSYNCED.to_owned(), last_seq };
                     member.among_others(placement).replayed(found.covered, end).doubted(held)
                 }
@@ -99,6 +103,19 @@ impl Recovering {
         }
         Ok((members, self.registry))
     }
+}
+
+/// Whether the replica in `dir` may have forgotten something: power was cut just now, or earlier
+/// in its `term`. The next start would find nothing wrong, so an empty file says so. It is void once
+/// the replica has gone on to another term, and goes with its files if it is made anew.
+fn is_doubted(disk: &dyn Disk, dir: &str, term: u64, lost_power: bool) -> bool {
+    let path = format!("{dir}/doubted-{term}");
+    if lost_power
+        && let Err(e) = disk.open(&path, OpenMode::Truncate).and_then(|_| disk.sync_dir(dir))
+    {
+        tracing::warn!("JetStream: noting the power cut in {path}: {e}");
+    }
+    lost_power || disk.open(&path, OpenMode::Read).is_ok()
 }
 
 pub(crate) fn tell_unserved(record: &AssetRecord, stream: &str, why: &str) {
