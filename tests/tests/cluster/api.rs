@@ -134,7 +134,7 @@ async fn consume(c: &Client, stream: &str, name: &str, more: Value) -> Value {
 
 #[tokio::test]
 async fn a_consumer_in_memory_lasts_if_others_know_what_it_did() {
-    let cluster = three("jetstream {}");
+    let mut cluster = three("jetstream {}");
     let c = cluster.client(0).await;
     create(&c, "JOBS", json!({ "num_replicas": 3, "retention": "interest" })).await;
     create(&c, "LOG", json!({ "num_replicas": 3 })).await;
@@ -156,7 +156,11 @@ async fn a_consumer_in_memory_lasts_if_others_know_what_it_did() {
     assert_eq!((&left["ack_floor"]["stream_seq"], &left["num_pending"]), (&json!(1), &json!(1)));
     let state = api(&c, "STREAM.INFO.JOBS", json!({})).await["state"].clone();
     assert_eq!((&state["messages"], &state["first_seq"]), (&json!(1), &json!(2)), "{state}");
-    // Only the leader before knew where this one was.
+    // Only its leader knows where this one is, and tells the next one unless it dies.
+    assert_eq!(api(&c, "CONSUMER.INFO.LOG.w", json!({})).await["num_pending"], 2);
+    let at = crate::replicas::place_of_leader(&c, "LOG").await;
+    cluster.servers[at].kill().unwrap();
+    let c = cluster.client((at + 1) % 3).await;
     let end = Instant::now() + DEADLINE;
     while api(&c, "CONSUMER.INFO.LOG.w", json!({})).await["error"]["err_code"] != 10014 {
         assert!(Instant::now() < end, "it begins anew and says nothing");

@@ -3,7 +3,7 @@
 use crate::faults::damage;
 use crate::replicas::{info, place_of_leader, store, three, wait_until_equal};
 use crate::streams::{api, create, wait_for_leader};
-use crate::world::{Cluster, DEADLINE, within};
+use crate::world::{Cluster, DEADLINE, next, within};
 use async_nats::Client;
 use serde_json::{Value, json};
 use std::fs;
@@ -98,7 +98,9 @@ async fn a_stream_in_memory_gets_replicas_with_all_it_has() {
     }
     let config = json!({ "durable_name": "D", "ack_policy": "explicit" });
     api(&c, "CONSUMER.CREATE.S.D", json!({ "stream_name": "S", "config": config })).await;
-    let first = within(c.request("$JS.API.CONSUMER.MSG.NEXT.S.D", "".into())).await.unwrap();
+    let mut pulled = c.subscribe("pulled").await.unwrap();
+    c.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.S.D", "pulled", "".into()).await.unwrap();
+    let first = next(&mut pulled).await;
     within(c.request(first.reply.unwrap(), "".into())).await.unwrap();
     let expected = messages(&c).await;
     scale(&c, 3).await;

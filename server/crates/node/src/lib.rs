@@ -41,9 +41,9 @@ mod reach;
 pub mod recovery;
 #[cfg(test)]
 mod recovery_test;
-pub mod rescue;
 #[cfg(test)]
 mod replicas_test;
+pub mod rescue;
 pub mod room;
 pub mod seat;
 mod servers;

@@ -111,7 +111,6 @@ impl Request {
         if asset.holders() == [gone] && !fleet::present(&self.js).contains(&gone) {
             return self.give_up(e, &asset).await;
         }
-        self.check_movable(&asset)?;
         let servers =
             self.fill(&asset.config, servers, &[gone]).map_err(|_| error::peer_remap())?;
         let instead = asset.target().to_vec();

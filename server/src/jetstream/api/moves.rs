@@ -27,7 +27,6 @@ impl Request {
         } else if !asset.wanted.is_empty() {
             return Err(error::stream_reconfigure_in_progress());
         }
-        self.check_movable(&asset)?;
         let mut config = StreamConfig::clone(&asset.config);
         let placement = config.placement.get_or_insert_default();
         placement.tags.extend(tags);

@@ -81,7 +81,7 @@ impl Request {
             let mut fleet = fleet::fleet(self.server(), &self.js, registry);
             fleet.avoided.push(server);
             let placed = |a: &Asset| {
-                let servers = self.check_movable(a).ok().and_then(|()| fleet.replace(a))?;
+                let servers = fleet.replace(a)?;
                 Some(AssetChange::Placed { group: a.group, servers, instead: a.target().to_vec() })
             };
             registry.all().filter(|a| a.is_on(server)).filter_map(placed).collect()

@@ -123,7 +123,11 @@ impl<A: Account> Member<A> {
         member.leave_for(Box::new(move |_, _| {
             let made = stores.found(&record, &config, &replica);
             Box::new(move |member, io| match made {
-                Ok(stream) => member.stream = stream,
+                Ok(stream) => {
+                    member.stream = stream;
+                    // Who created it waits for a leader.
+                    member.seek_leader(io.around.random());
+                }
                 Err(why) => {
                     let why = format!("its files cannot be made: {why}");
                     tracing::error!("{}: {why}; it is tried again at a restart", member.label());
