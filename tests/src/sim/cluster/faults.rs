@@ -25,12 +25,7 @@ impl Cluster {
             Action::Compact(slot) => self.compact(slot),
             Action::Checkpoint(at) => self.with(at, Shell::checkpoint),
             Action::Kill(at) => self.kill(at),
-            Action::Stop(at) => {
-                let now = self.now + self.nodes[at].skew;
-                self.with(at, |shell| shell.close(now));
-                self.observe(at, Thread::Worker)?;
-                self.kill(at);
-            }
+            Action::Stop(at) => self.stop(at)?,
             Action::PowerCut(nodes) => each(nodes).for_each(|at| self.cut_power(at)),
             Action::PowerCutIn(at, ops) => {
                 let disk = &self.nodes[at].disk;
@@ -52,6 +47,12 @@ impl Cluster {
             }
             Action::Damage(at, harm, choice) => self.damage(at, harm, choice),
             Action::Wipe(at) => self.wipe(at),
+            Action::LameDuck(at) => self.nodes[at].is_leaving = true,
+            Action::Swap(a, b) => {
+                // To all others it is the names that have changed places.
+                [a, b].into_iter().for_each(|at| self.kill(at));
+                (self.nodes[a].name, self.nodes[b].name) = (self.nodes[b].name, self.nodes[a].name);
+            }
         }
         Ok(())
     }
@@ -71,10 +72,19 @@ impl Cluster {
                 self.nodes[at].fills -= 1;
                 self.nodes[at].disk.set_free(1 << 40);
             }
+            Action::LameDuck(at) => self.stop(at)?,
             Action::FailSync(at) => self.cut_power(at),
             _ => {}
         }
         (0..NODES).try_for_each(|at| self.start(at))
+    }
+
+    fn stop(&mut self, at: usize) -> Verdict {
+        let now = self.now + self.nodes[at].skew;
+        self.with(at, |shell| shell.close(now));
+        self.observe(at, Thread::Worker)?;
+        self.kill(at);
+        Ok(())
     }
 
     fn damage(&mut self, at: usize, harm: Harm, choice: u64) {
@@ -105,6 +115,7 @@ fn downed(action: Action) -> Nodes {
     match action {
         Action::Kill(at) | Action::Stop(at) | Action::Damage(at, ..) | Action::Wipe(at) => 1 << at,
         Action::PowerCut(nodes) => nodes,
+        Action::Swap(a, b) => 1 << a | 1 << b,
         _ => 0,
     }
 }
@@ -131,9 +142,7 @@ fn files(disk: &HostileDisk, dir: &str) -> Vec<String> {
 
 /// Harms some file where something is written in it; says where.
 fn damage(disk: &HostileDisk, harm: Harm, rng: &mut Rng) -> io::Result<String> {
-    let mut all = files(disk, "");
-    // A follower does not look at its blocks yet.
-    all.retain(|path| !path.ends_with(".blk"));
+    let all = files(disk, "");
     let path = all.get(rng.below(all.len() as u64) as usize).ok_or(io::ErrorKind::NotFound)?;
     let file = disk.open(path, OpenMode::Read)?;
     let mut bytes = vec![0; file.len()? as usize];

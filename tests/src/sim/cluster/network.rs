@@ -5,8 +5,9 @@
 use super::{Cluster, MS, NODES, Step};
 use crate::sim::invariant::{Verdict, bounded};
 use crate::sim::rng::Rng;
-use crate::sim::shell::Line;
+use crate::sim::shell::{Line, Shell};
 use gust_jetstream::registry::count_of;
+use gust_node::Servers;
 use gust_node::assets::META_GROUP;
 use gust_raft::eraftpb::MessageType;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) const CHANNELS: usize = 4;
 /// Time that a byte takes, ns: 80 Mbit/s.
 const BYTE: i64 = 100;
+/// A peer that answers no ping for so long counts as down.
+const SILENT: i64 = 2000 * MS;
 /// What could not be delivered is sent again after so long.
 const RETRANSMIT: i64 = 200 * MS;
 
@@ -30,6 +33,8 @@ pub(super) struct Link {
     is_open: bool,
     /// The sender believes so, and knows the other by this replica of the registry.
     peer: Option<u64>,
+    /// It has lost them since it told its engines last.
+    was_lost: bool,
     /// When the sender's last ping was answered.
     heard: i64,
 }
@@ -57,7 +62,7 @@ impl Network {
             delays: Default::default(),
             queues: BTreeMap::new(),
             latency: *rng.pick(&[1, 5, 30]) * MS as u64,
-            patience: *rng.pick(&[1000, 1000, 8000]) * MS,
+            patience: *rng.pick(&[1000, 4000, 20_000]) * MS,
             sent: 0,
             rng,
         }
@@ -176,10 +181,27 @@ impl Cluster {
     }
 
     fn give_up(&mut self, at: usize, other: usize) {
-        let Some(replica) = self.network.links[at][other].peer.take() else { return };
-        self.network.reset(at, other, false);
-        if replica > 0 {
-            self.with(at, |shell| shell.left(replica));
+        if self.network.links[at][other].peer.take().is_some() {
+            self.network.links[at][other].was_lost = true;
+            self.network.reset(at, other, false);
         }
+    }
+
+    /// What a node makes of its pings.
+    pub(super) fn servers_seen_by(&mut self, at: usize) -> Servers {
+        let Some(shell) = &self.nodes[at].shell else { return Servers::default() };
+        let mut servers = Servers { is_leaving: self.nodes[at].is_leaving, ..Servers::default() };
+        shell.assets.read(|r| servers.down.extend(r.servers().map(|server| server.replica)));
+        servers.down.extend(1..=self.founders as u64);
+        servers.down.remove(&shell.assets.replica());
+        for (link, other) in self.network.links[at].iter_mut().zip(&self.nodes) {
+            let is_up = !std::mem::take(&mut link.was_lost) && self.now < link.heard + SILENT;
+            let Some(replica) = link.peer.filter(|_| is_up) else { continue };
+            servers.down.remove(&replica);
+            if other.is_leaving || other.shell.as_ref().is_some_and(Shell::is_full) {
+                servers.unfit.insert(replica);
+            }
+        }
+        servers
     }
 }

@@ -35,6 +35,10 @@ pub(super) struct Node {
     pub disk: HostileDisk,
     /// `None`: the process does not run.
     pub shell: Option<Shell>,
+    /// The number in its name.
+    pub name: usize,
+    /// It is in lame duck mode.
+    pub is_leaving: bool,
     /// Of its store.
     pub id: [u8; 16],
     /// Its store does not know the cluster yet.
@@ -67,6 +71,8 @@ impl Node {
             disk: HostileDisk::new(rng.bits()),
             shell: None,
             id: first_id(at),
+            name: at,
+            is_leaving: false,
             is_new: true,
             boots: 1,
             due: Vec::new(),
@@ -121,7 +127,7 @@ impl Node {
             lax: false,
             seed: self.rng.bits(),
             node: self.id,
-            name: format!("n{at}"),
+            name: format!("n{}", self.name),
             now: now + self.skew,
         }
     }
@@ -207,6 +213,7 @@ impl Cluster {
 
     fn end_process(&mut self, at: usize, peers_notice: bool) {
         self.nodes[at].shell = None;
+        self.nodes[at].is_leaving = false;
         self.nodes[at].copies = Copies::default();
         self.network.close(at, peers_notice);
     }
@@ -254,17 +261,18 @@ impl Cluster {
     /// What the server does by the clock.
     fn tick(&mut self, at: usize) {
         self.ping(at);
+        let servers = self.servers_seen_by(at);
         self.give_up_copies(at, self.now - 5 * SECOND);
         let node = &mut self.nodes[at];
         let Some(shell) = &mut node.shell else { return };
         node.ticks += 1;
-        shell.tick();
+        shell.tick(servers);
         if !node.ticks.is_multiple_of(3) {
             return;
         }
         shell.look_after_store();
         let replica = if shell.assets.is_forgetful() { 0 } else { shell.assets.replica() };
-        let me = Server { replica, node: wal::name_of(node.id), name: format!("n{at}") };
+        let me = Server { replica, node: wal::name_of(node.id), name: format!("n{}", node.name) };
         if !shell.assets.decide(|r| r.servers().any(|known| *known == me)) {
             shell.hear(replica, Line::Ask(me.clone()));
             (0..NODES).for_each(|to| self.send(at, to, Line::Ask(me.clone())));

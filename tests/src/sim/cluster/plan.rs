@@ -33,6 +33,8 @@ pub enum Action {
     Kill(usize),
     /// The process is stopped in good order.
     Stop(usize),
+    /// The node hands over what it leads, and in the end is restarted.
+    LameDuck(usize),
     /// These nodes lose power at once.
     PowerCut(Nodes),
     /// The node loses power in the middle of one of its next so many disk operations.
@@ -59,6 +61,8 @@ pub enum Action {
     Damage(usize, Harm, u64),
     /// The node comes back under its name with an empty disk.
     Wipe(usize),
+    /// Two servers come back with the disks of each other.
+    Swap(usize, usize),
 }
 
 /// What a stream keeps.
@@ -132,7 +136,7 @@ impl Plan {
 }
 
 /// How likely the arms of [`Draw::action`] are.
-const WEIGHTS: [u64; 21] = [12, 1, 5, 6, 6, 5, 2, 4, 1, 6, 3, 5, 3, 3, 4, 1, 3, 2, 1, 8, 1];
+const WEIGHTS: [u64; 23] = [12, 1, 5, 6, 6, 5, 2, 4, 1, 6, 3, 5, 3, 3, 4, 1, 3, 2, 1, 8, 1, 3, 1];
 
 struct Draw {
     rng: Rng,
@@ -191,6 +195,8 @@ impl Draw {
             (18, _) => Action::FailSync(at),
             (19, Some(at)) => Action::Damage(at, *self.rng.pick(&harms), self.rng.below(1000)),
             (20, Some(at)) => Action::Wipe(at),
+            (21, _) => Action::LameDuck(at),
+            (22, None) => Action::Swap(at, other),
             _ => Action::PowerCutIn(at, 1 + self.rng.below(60)),
         }
     }

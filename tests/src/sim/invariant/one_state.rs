@@ -31,8 +31,8 @@ impl States {
     pub fn check(&mut self, node: &Seen<'_>, group: u64) -> Verdict {
         let assets = &node.shell.assets;
         let (index, digest) = match node.shell.stream(group) {
-            // It has come upon damage, and has to be replaced in the end.
-            Some(stream) if node.is_damaged && stream.state().lost_msgs > 0 => return Ok(()),
+            // It cannot know the size of a damaged message that it removes: only its end counts.
+            Some(_) if node.is_damaged => return Ok(()),
             Some(stream) => (stream.applied().0, of_stream(stream)),
             None if group != META_GROUP || assets.is_forgetful() => return Ok(()),
             None => assets.decide(|registry| (registry.index(), of_registry(registry))),

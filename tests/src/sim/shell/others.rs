@@ -2,13 +2,14 @@
 
 use super::{Everybody, Line, Shell, shard_of};
 use gust_jetstream::config::StreamConfig;
-use gust_node::Member;
 use gust_node::assets::{AssetRecord, META_GROUP};
 use gust_node::copied::Shown;
 use gust_node::engine::Input;
 use gust_node::io::Io;
 use gust_node::member::Arrived;
+use gust_node::{Member, Servers};
 use gust_raft::eraftpb::MessageType;
+use std::sync::Arc;
 use std::sync::mpsc::channel;
 
 impl Shell {
@@ -37,14 +38,12 @@ impl Shell {
         }
     }
 
-    /// A tenth of a second has passed.
-    pub fn tick(&mut self) {
-        self.inbox.iter_mut().for_each(|inbox| inbox.extend([Input::Tick, Input::Scrub(8 << 10)]));
-    }
-
-    /// The node with that replica of the registry is gone.
-    pub fn left(&mut self, replica: u64) {
-        self.inbox.iter_mut().for_each(|inbox| inbox.push_back(Input::Left(replica)));
+    /// A tenth of a second has passed, and this is how the other nodes are.
+    pub fn tick(&mut self, servers: Servers) {
+        let servers = Arc::new(servers);
+        for inbox in &mut self.inbox {
+            inbox.extend([Input::Servers(servers.clone()), Input::Tick, Input::Scrub(8 << 10)]);
+        }
     }
 
     /// What others may copy of the stream of `group` now; they ask for a list of it, or a part.

@@ -113,7 +113,8 @@ fn an_old_backup_and_the_copy_of_another_store_are_not_served() {
     isolated(async |mut network| {
         let mut rig = Rig::new(3, network.as_mut()).start().await;
         let backup = rig.servers[1].dir().join("backup");
-        for source in [1, 2] {
+        // The others do not let in a second server with the store of one that runs.
+        for (source, witness) in [(1, 1), (2, 0)] {
             rig.servers[source].stop().unwrap();
             copy(&rig.servers[source].store, &backup);
             rig.servers[source].launch().unwrap();
@@ -121,7 +122,7 @@ fn an_old_backup_and_the_copy_of_another_store_are_not_served() {
             rig.servers[1].kill().unwrap();
             copy(&backup, &rig.servers[1].store);
             rig.servers[1].launch().unwrap();
-            rig.doctor_finds(1, &["store_copied"], Some(1)).await;
+            rig.doctor_finds(witness, &["store_copied"], Some(1)).await;
             assert_ne!(rig.servers[1].get("/healthz").unwrap().0, 200);
             rig.load.goes_on().await;
             // The remedy that it names.

@@ -18,7 +18,7 @@ pub const WORKER: &str = "worker";
 /// Between two messages of a publisher.
 const PACE: Duration = Duration::from_millis(60);
 /// After so long a client turns to the next server.
-const PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Payloads by sequence.
 pub type Messages = BTreeMap<u64, Bytes>;
@@ -124,7 +124,7 @@ async fn publish(ledger: Arc<Mutex<Ledger>>, clients: Vec<Client>, name: String)
 async fn work(ledger: Arc<Mutex<Ledger>>, clients: Vec<Client>) {
     for client in clients.iter().cycle() {
         // What is not acked comes again.
-        let _ = timeout(2 * PATIENCE, fetch(&ledger, client)).await;
+        let _ = timeout(3 * PATIENCE, fetch(&ledger, client)).await;
         sleep(4 * PACE).await;
     }
 }

@@ -28,13 +28,18 @@ pub struct Rig {
 
 /// Tries until it succeeds.
 pub async fn eventually<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> T {
-    let end = Instant::now() + DEADLINE;
+    let (begun, mut why) = (Instant::now(), String::new());
     loop {
         let tried = tokio::time::timeout(DEADLINE / 4, attempt()).await;
         match tried.unwrap_or_else(|e| Err(e.into())) {
-            Ok(result) => return result,
-            Err(e) => assert!(Instant::now() < end, "not within {DEADLINE:?}: {e:#}"),
+            Ok(result) if why.is_empty() => return result,
+            Ok(result) => {
+                eprintln!("waited {:.1?} while {why:.150}", begun.elapsed());
+                return result;
+            }
+            Err(e) => why = format!("{e:#}"),
         }
+        assert!(begun.elapsed() < DEADLINE, "not within {DEADLINE:?}: {why}");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }

@@ -1,0 +1,38 @@
+//! Faults that seeds have found, as the short plans that show them.
+
+use gust_tests::sim::cluster::plan::Action::{self, *};
+use gust_tests::sim::cluster::plan::Kind::*;
+use gust_tests::sim::cluster::{Plan, run};
+
+fn holds(seed: u64, actions: &[(i64, i64, Action)]) {
+    let plan = Plan { seed, actions: actions.to_vec() };
+    if run(&plan, None, false).is_err() {
+        panic!("{:?}", run(&plan, None, true));
+    }
+}
+
+#[test]
+fn a_stream_that_was_scaled_down_survives_a_restart_before_its_next_message() {
+    holds(1, &[(0, 0, Create(0, All, 7)), (2000, 0, Place(0, 1)), (8000, 100, Kill(0))]);
+}
+
+#[test]
+fn an_emptied_server_that_has_to_ask_twice_gets_its_streams() {
+    let mut actions = vec![(0, 0, Create(0, All, 31)), (2000, 100, Wipe(4))];
+    actions.extend((0..4).map(|at| (2000, 6000, SlowLink(at, 1, 800))));
+    holds(1, &actions);
+}
+
+#[test]
+fn a_stream_that_moved_away_does_not_keep_the_log_after_a_restart() {
+    holds(
+        1,
+        &[
+            (0, 0, Create(0, All, 7)),
+            (0, 0, Create(1, All, 7)),
+            (2000, 0, Place(0, 14)),
+            (8000, 100, Kill(0)),
+            (9000, 2000, Load(1)),
+        ],
+    );
+}
