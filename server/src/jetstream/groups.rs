@@ -50,7 +50,8 @@ pub fn of_stream(
     let listed = others.into_iter().filter(|(on, _)| *on != me || leader == 0);
     let replicas = by_name(listed.map(|(on, (id, lag))| {
         let (info, pending) = (peer(server, js, on, lag), !asset.members.contains(&id));
-        PeerInfo { pending, current: info.current && !pending, ..info }
+        let counts = followers.iter().all(|f| f.replica != id || f.counts);
+        PeerInfo { pending, current: info.current && counts && !pending, ..info }
     }));
     let since = js.cluster.as_ref().and_then(|cluster| cluster.led_since(group));
     ClusterInfo {
@@ -71,7 +72,11 @@ fn desired(server: &Server, js: &JetStream, asset: &Asset, now: &[PeerInfo]) -> 
         Some(_) => ("catchup", "waiting for peer to catch up before adding it".to_owned()),
         None => ("membership", "changing the members of the group".to_owned()),
     };
-    let wanted = asset.servers().into_iter().map(|on| peer(server, js, on, 0));
+    let me = js.assets.replica();
+    let wanted = asset
+        .servers()
+        .into_iter()
+        .map(|on| PeerInfo { current: on == me, ..peer(server, js, on, 0) });
     DesiredCluster {
         name: server.cluster_name(),
         replicas: by_name(

@@ -364,3 +364,19 @@ fn only_a_stream_without_files_is_abandoned() {
     r.apply(22, AssetChange::Abandoned { group: 17 });
     assert!(r.is_gone(16) && r.knows(17));
 }
+
+#[test]
+fn a_change_that_is_taken_back_is_settled_by_the_stream() {
+    let mut r = Registry::default();
+    r.apply(1, AssetChange::Cluster(ClusterChange::Level(2)));
+    let record = AssetRecord::new("A".to_owned(), 16, 0, &StreamConfig::default());
+    r.apply(2, AssetChange::Created(AssetRecord { members: vec![1, 2, 3], ..record }));
+    for (index, servers) in [(3, vec![1]), (4, vec![1, 2, 3])] {
+        let instead = r.get(16).unwrap().target().to_vec();
+        r.apply(index, AssetChange::Placed { group: 16, servers, instead });
+    }
+    let members = r.get(16).unwrap().members.clone();
+    assert_eq!(r.get(16).unwrap().wanted, members);
+    r.apply(5, AssetChange::Settled { group: 16, members });
+    assert!(r.get(16).unwrap().wanted.is_empty());
+}

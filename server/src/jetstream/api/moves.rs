@@ -107,7 +107,7 @@ impl Request {
     }
 
     /// Makes the request `STREAM.<verb>`, wherever that is served, and gives its answer for `e`.
-    async fn answer_with(&self, e: &Endpoint<'_>, verb: &str, payload: Bytes) -> Answer {
+    pub(super) async fn answer_with(&self, e: &Endpoint<'_>, verb: &str, payload: Bytes) -> Answer {
         let (tx, mut rx) = mpsc::channel(1);
         let reply = Bytes::from(format!("_INBOX.{}", self.server().nuid()));
         let sub = self.listen(&reply, tx);

@@ -192,10 +192,18 @@ impl Request {
             Ok::<_, ApiError>(Promised::hold(self.server(), &self.js, registry, asset))
         })?;
         let answer = self.ask_server(home, vec![group]).await;
-        let answer = answer.ok_or_else(error::cluster_not_avail)?;
+        let mut answer = answer.ok_or_else(error::cluster_not_avail)?;
         let document: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
-        if document["error"].is_null() {
+        if document["error"].is_null() && plan.is_some() {
             self.carry_out(plan).await?;
+            // Only now does it show where the stream is going.
+            let update = Endpoint::StreamUpdate { stream: name };
+            let info = self.answer_with(&update, "INFO", Bytes::new()).await.unwrap_or_default();
+            if serde_json::from_slice::<serde_json::Value>(&info)
+                .is_ok_and(|i| i["error"].is_null())
+            {
+                answer = info;
+            }
         }
         self.answer(b"", &answer);
         self.answered.set(true);

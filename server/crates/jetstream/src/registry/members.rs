@@ -195,6 +195,7 @@ impl Registry {
     }
 
     fn rearrange(&mut self, group: u64, to: impl FnOnce(&[u64], &[u64]) -> Vec<u64>) -> bool {
+        let is_confirmed = self.level() >= 2;
         let Some(Members { there, wanted, leaving }) = self.members_mut(group) else {
             return false;
         };
@@ -204,7 +205,9 @@ impl Registry {
         leaving.extend(dropped);
         // Of two on one server the files are those of the one that came last.
         leaving.retain(|m| !new.iter().any(|n| server_of(*n) == server_of(*m)));
-        let is_as_before = leaving.is_empty() && is_same(&new, there);
+        // The group may have changed already: its leader says when it is back.
+        let may_differ = is_confirmed && !wanted.is_empty();
+        let is_as_before = !may_differ && leaving.is_empty() && is_same(&new, there);
         let new = if is_as_before { Vec::new() } else { new };
         if is_same(&new, wanted) {
             return false;

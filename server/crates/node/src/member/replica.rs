@@ -97,6 +97,8 @@ pub struct Follower {
     pub replica: u64,
     /// Entries of the log that it lacks.
     pub lag: u64,
+    /// It has a vote, and has answered since its server was last away.
+    pub counts: bool,
 }
 
 /// What a replica of a stream begins with.
@@ -520,7 +522,8 @@ impl<A: Account> Member<A> {
         let others = members.voters.iter().chain(&members.learners).filter(|id| **id != me);
         let follower = |id: &u64| {
             let lag = last.saturating_sub(self.group.matched(*id)?);
-            Some(Follower { replica: *id, lag })
+            let counts = members.voters.contains(id) && self.group.follows(*id, u64::MAX);
+            Some(Follower { replica: *id, lag, counts })
         };
         others.filter_map(follower).collect()
     }
