@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use std::sync::atomic::AtomicBool;
 use std::{fs, io};
 
 /// Least time between two writes of the ledger, ns.
@@ -87,6 +88,8 @@ pub fn put_aside(root: &Path) -> Result<PathBuf, String> {
 /// See the module documentation.
 #[derive(Debug)]
 pub struct Admission {
+    /// It is not known yet whether this one is taken, see `watch/probation.rs`.
+    pub on_probation: AtomicBool,
     ledger: Mutex<Ledger>,
     /// What is on disk, since when, and the records that the log had then. Held while writing.
     written: Mutex<(Ledger, i64, u64)>,
@@ -105,6 +108,7 @@ impl Admission {
         let (written, told) = ((ledger.clone(), 0, 0).into(), ledger.history.clone().into());
         ledger.history.begin(u32::from_le_bytes(clock::secret()));
         let new = Self {
+            on_probation: false.into(),
             ledger: ledger.into(),
             written,
             told,

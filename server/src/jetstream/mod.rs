@@ -7,7 +7,7 @@ use gust_node::Assets;
 use gust_node::identity::Identity;
 use gust_node::store::Stores;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 pub mod admission;
 pub mod api;
@@ -80,6 +80,11 @@ impl JetStream {
     /// Replicas of the registry whose servers are connected; none without a cluster.
     pub fn there(&self) -> Vec<u64> {
         self.cluster.as_ref().map_or(Vec::new(), cluster::Cluster::there)
+    }
+
+    /// Whether requests have to wait until the cluster has taken this store.
+    pub fn is_on_probation(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|c| c.admission.on_probation.load(Relaxed))
     }
 
     /// Why new streams are better made elsewhere, if that is so.

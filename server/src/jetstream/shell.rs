@@ -33,12 +33,17 @@ pub type Member = gust_node::Member<AccountState>;
 /// What is around it, see [`gust_node::io::Io`].
 pub type Io<'a> = gust_node::Io<'a, AccountState>;
 
+/// Bytes that a shard holds back. More is refused, as when a stream is overloaded.
+const HELD: usize = 32 << 20;
+
 /// The streams of a shard.
 #[derive(Default)]
 pub struct Streams {
     engine: RefCell<Engine<AccountState>>,
     outputs: RefCell<Outputs<AccountState>>,
     bindings: RefCell<Bindings>,
+    /// Messages that are [held back](Shard::hold_back) and their bytes, while that is so.
+    held: RefCell<Option<(Vec<StreamMail>, usize)>>,
 }
 
 impl Streams {
@@ -242,8 +247,38 @@ impl Shard {
     /// Hands a message to its stream. What follows from it is done with this turn.
     #[inline]
     pub fn take_in(&self, mail: StreamMail) {
+        if self.streams.held.borrow().is_some()
+            && let Some(account) = self.account_if_alone(mail.group)
+        {
+            return self.hold(&account, mail);
+        }
         self.step(|engine, io| engine.input(io, Input::Call(mail)));
         self.schedule();
+    }
+
+    /// From now on messages for streams that only this server has wait, or those that did go on.
+    pub fn hold_back(&self, is_on: bool) {
+        let (held, _) = self.streams.held.replace(is_on.then(<_>::default)).unwrap_or_default();
+        held.into_iter().for_each(|mail| self.take_in(mail));
+    }
+
+    #[cold]
+    fn account_if_alone(&self, group: u64) -> Option<Arc<AccountState>> {
+        let asset = self.server.jetstream.get()?.assets.get(group)?;
+        self.server.accounts.get(&asset.account).filter(|_| asset.members.len() <= 1)
+    }
+
+    #[cold]
+    fn hold(&self, account: &Arc<AccountState>, mail: StreamMail) {
+        if let Some((held, bytes)) = self.streams.held.borrow_mut().as_mut().filter(|h| h.1 < HELD)
+        {
+            *bytes += mail.size();
+            return held.push(mail);
+        }
+        if !mail.reply.is_empty() {
+            let refusal = Message::new(&mail.reply, b"", gust_node::TOO_MANY, b"");
+            self.publish(account, &mail.reply, &refusal, b"");
+        }
     }
 
     /// Gives something to the streams here and does what follows from it.
@@ -282,6 +317,7 @@ impl Shard {
 
     /// JetStream is turned off: no stream is left here.
     pub fn leave_streams(&self) {
+        self.streams.held.take();
         self.step(Engine::leave);
         self.execute();
         self.schedule();

@@ -52,7 +52,14 @@ pub struct Heard {
     /// Its clock is ahead of this machine's by at least so much, ns.
     pub ahead: i64,
     /// When it came, by that of this machine.
-    pub at: i64,
+    at: i64,
+}
+
+impl Heard {
+    /// Whether it came in the last five seconds. If not the peer may be frozen.
+    pub fn is_recent(&self) -> bool {
+        crate::clock::wall().abs_diff(self.at) < 5_000_000_000
+    }
 }
 
 impl Peer {

@@ -3,12 +3,13 @@
 use crate::doctor::{finds, gust, is_well};
 use crate::operations::{Site, eventually, login, settles};
 use crate::replicas::{store, wait_until_equal};
-use crate::streams::{create, wait_for_leader};
+use crate::streams::{api, create, wait_for_leader};
 use crate::world::{get, until};
 use gust_tests::process::Server;
 use serde_json::json;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 /// Three servers that all have one message of the stream `S`.
 async fn three() -> Site {
@@ -38,6 +39,8 @@ async fn holds(server: &Server, messages: u64) {
 async fn an_old_backup_does_not_outvote_who_has_the_messages() {
     let Site { mut cluster, user, .. } = three().await;
     let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
+    store(&user, "OWN.x", "1").await;
     let backup = third.dir().join("backup");
     third.stop().unwrap();
     copy(&third.store, &backup);
@@ -46,7 +49,14 @@ async fn an_old_backup_does_not_outvote_who_has_the_messages() {
     assert_eq!(store(&user, "S.x", "2").await, 2);
     third.kill().unwrap();
     copy(&backup, &third.store);
+    let before = third.log().len();
     third.launch().unwrap();
+    let ack = login(third, "a")
+        .await
+        .send_request("OWN.x", async_nats::Request::new().timeout(Some(Duration::from_secs(3))))
+        .await;
+    let met_nobody = third.log()[before..].contains("without a meta leader");
+    assert!(ack.is_err() || met_nobody, "{ack:?}");
     finds(first, "store_copied", "n3", "");
     until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
     // Those two would agree that there is no second message.
@@ -62,6 +72,7 @@ async fn an_old_backup_does_not_outvote_who_has_the_messages() {
     third.launch().unwrap();
     holds(third, 2).await;
     finds(first, "quarantine", "n3", "");
+    api(&login(first, "a").await, "STREAM.DELETE.OWN", json!({})).await;
     fs::remove_dir_all(third.store.join("jetstream.quarantine")).unwrap();
     is_well(first);
 }

@@ -70,6 +70,9 @@ impl Ledger {
         if let Some(now) = history.now() {
             let known = [Some(now), told, self.seen.get(node).copied()].into_iter().flatten();
             let steps = known.filter(|run| run.id == now.id).map(|run| run.steps).max();
+            registry.removed().iter().for_each(|gone| {
+                self.seen.remove(&gone.node);
+            });
             self.seen.insert(node.clone(), Run { steps: steps.unwrap_or(0), ..now });
         }
         Ok(())

@@ -94,6 +94,12 @@ impl Request {
         }
         let begun = Instant::now();
         let assets = &self.js.assets;
+        while self.js.is_on_probation() {
+            if begun.elapsed() >= 2 * PATIENCE {
+                return Err(error::cluster_not_avail());
+            }
+            tokio::time::sleep(LOOK).await;
+        }
         let index = self.journey.index.max(assets.index());
         while assets.known() < index && begun.elapsed() < PATIENCE {
             tokio::time::sleep(LOOK).await;

@@ -27,11 +27,7 @@ pub(super) fn pass_on(
     let mut peers = server.routes.peers();
     peers.retain(|peer| peer.is_up() && cluster::of(peer).is_some());
     // The same one as long as it leads, so that requests keep their order.
-    let rank = |p: &&Arc<Peer>| {
-        let (now, heard) = (crate::clock::wall(), p.status());
-        let is_heard = heard.as_ref().is_some_and(|h| now.abs_diff(h.at) < RECENT);
-        (is_heard, heard.is_some_and(|heard| heard.status.meta_leader))
-    };
+    let rank = |p: &&Arc<Peer>| p.status().map(|h| (h.is_recent(), h.status.meta_leader));
     let way = peers.iter().max_by_key(rank).and_then(|peer| traffic::way(server, peer, account));
     let permissions = client.and_then(|client| super::rights::within(client, &account.name));
     let asker = Asker::encode(client.map_or(0, |c| c.cid), permissions.as_deref());
@@ -42,9 +38,6 @@ pub(super) fn pass_on(
         true
     }
 }
-
-/// A server whose last status is older, ns, may be frozen.
-const RECENT: u64 = 3_000_000_000;
 
 /// The frame for a request of `asker` that has not travelled yet.
 pub(super) fn forward<'a>(m: &'a OwnedMessage, asker: &'a [u8]) -> Forward<'a> {

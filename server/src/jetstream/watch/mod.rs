@@ -20,6 +20,7 @@ use std::time::Duration;
 
 mod advise;
 mod examine;
+mod probation;
 mod steward;
 mod survey;
 
@@ -38,6 +39,10 @@ struct Latest(Mutex<Option<Status>>);
 
 /// Begins to watch, unless that has begun or there are neither streams nor other servers.
 pub fn start(server: &Arc<Server>) {
+    if let Some(js) = server.jetstream.get() {
+        probation::begin(server, &js);
+    }
+    server.routes.stir();
     let is_needed = server.routes.is_on || server.options.load().jetstream.enabled;
     if !is_needed || server.routes.watcher.get().is_some() {
         return;
@@ -47,7 +52,9 @@ pub fn start(server: &Arc<Server>) {
         while !own.is_stopped() {
             watch.look(&own);
             std::thread::sleep(PAUSE);
-            std::thread::park_timeout(ROUND - PAUSE);
+            if !watch.is_on_probation(&own) {
+                std::thread::park_timeout(ROUND - PAUSE);
+            }
         }
     };
     match std::thread::Builder::new().name("gust-watch".into()).spawn(run) {
@@ -65,7 +72,8 @@ pub fn status(server: &Server) -> Status {
 /// What this server and all that it hears have found.
 pub fn report(server: &Server) -> Report {
     let peers = server.routes.peers().into_iter().filter(|peer| !peer.is_silent());
-    let others = peers.filter_map(|peer| Some(peer.status()?.status.clone()));
+    let others =
+        peers.filter_map(|peer| Some(peer.status().filter(|h| h.is_recent())?.status.clone()));
     let public = |s| Status { used: <_>::default(), run: None, lost: Vec::new(), ..s };
     Report::of(others.chain([status(server)]).map(public).collect())
 }
@@ -81,6 +89,7 @@ struct Watch {
     examiner: examine::Examiner,
     steward: steward::Steward,
     findings: Findings,
+    probation: probation::Probation,
     /// The term in which the registry was last seen led.
     term: u64,
     /// `$JS.API` is served or passed on here.
@@ -123,6 +132,11 @@ impl Watch {
         let status = signed(server, status);
         self.exchange(server, js.as_deref(), &status);
         *server.extensions.get::<Latest>().0.lock() = Some(status);
+    }
+
+    fn is_on_probation(&mut self, server: &Server) -> bool {
+        let is_barred = server.extensions.get::<Barred>().0.lock().is_some();
+        server.jetstream.get().is_some_and(|js| is_barred || self.probation.lasts(server, &js))
     }
 
     fn status(&self, server: &Server, js: &JetStream) -> Status {
