@@ -3,7 +3,7 @@
 use crate::jetstream::{fleet, watch};
 use crate::server::Server;
 use gust_admin::exposition::{Exposition, Kind};
-use gust_cluster::doctor::Report;
+use gust_cluster::doctor::{Fault, Report};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -25,8 +25,9 @@ pub(super) fn metrics(server: &Server, e: &mut Exposition) {
         Kind::Gauge,
         "Faults that this server sees, as gust doctor names them",
     );
-    for (kind, count) in &status.faults {
-        e.sample("gust_findings", &[("kind", kind)], count);
+    for (kind, severity) in Fault::ALL.map(|kind| (kind.name(), kind.severity())) {
+        let count = status.faults.get(&kind).unwrap_or(&0);
+        e.sample("gust_findings", &[("kind", kind.as_str()), ("severity", severity)], count);
     }
     let Some(js) = server.jetstream.get() else { return };
     let Some(cluster) = &js.cluster else { return };

@@ -65,7 +65,13 @@ async fn the_doctor_names_what_is_frozen_down_and_without_quorum() {
     assert_eq!(document["findings"][0]["seen_by"], json!(["n1"]));
     assert_eq!(gust(&["doctor", "127.0.0.1:1"]).0, 2);
     assert!(next(&mut events).await.subject.contains("FINDING"));
-    assert!(first.get("/metrics").unwrap().1.contains("gust_findings{kind=\"server_down\"} 2"));
+    assert!(
+        first
+            .get("/metrics")
+            .unwrap()
+            .1
+            .contains("gust_findings{kind=\"server_down\",severity=\"critical\"} 2")
+    );
     assert_eq!(first.get("/healthz?js-meta-only=1").unwrap().0, 503);
     assert_eq!(first.get("/healthz?js-server-only=1").unwrap().0, 200);
     cluster.servers[1..].iter_mut().for_each(|s| s.launch().unwrap());

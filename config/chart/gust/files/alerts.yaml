@@ -55,6 +55,20 @@ groups:
     annotations:
       summary: "{{ $value }} streams of {{ $labels.instance }} were not recovered"
       description: /healthz and the log name them and what to do.
+  - alert: GustGroupStopped
+    expr: gust_findings{kind=~"no_quorum|stalled"} > 0
+    for: 1m
+    labels: { severity: critical }
+    annotations:
+      summary: "{{ $labels.instance }} sees streams that take no writes ({{ $labels.kind }})"
+      description: gust doctor names them and what to do.
+  - alert: GustClusterDegraded
+    expr: gust_findings{kind=~"server_.*|replica_.*|store_copied|damage|clock_skew"} > 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $labels.instance }} sees {{ $labels.kind }}"
+      description: gust doctor names the server or stream and what to do.
   - alert: GustSlowDisk
     expr: rate(gust_wal_sync_seconds_total[5m]) / (rate(gust_wal_syncs_total[5m]) > 0) > 0.1
     for: 10m

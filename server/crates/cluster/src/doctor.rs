@@ -47,6 +47,27 @@ pub enum Fault {
 }
 
 impl Fault {
+    /// All of them.
+    pub const ALL: [Fault; 17] = [
+        Fault::ServerDown,
+        Fault::ServerSilent,
+        Fault::ServerCutOff,
+        Fault::StoreCopied,
+        Fault::ServerRemoved,
+        Fault::DiskFailed,
+        Fault::DiskFull,
+        Fault::DiskSlow,
+        Fault::Damage,
+        Fault::NoQuorum,
+        Fault::Stalled,
+        Fault::ReplicaBehind,
+        Fault::ReplicaReplacing,
+        Fault::Quarantine,
+        Fault::ClockSkew,
+        Fault::LevelHeldBack,
+        Fault::Other,
+    ];
+
     /// Its name in documents, subjects and metrics.
     pub fn name(self) -> String {
         let name = serde_json::to_value(self).unwrap_or_default();
