@@ -38,7 +38,8 @@ fn probe(target: Option<&str>) -> Result<(), String> {
         return Err(format!("process {pid} is no server"));
     };
     // Logins in these are blanked there, and they say nothing about the ports in question.
-    (cli.flags.routes, cli.flags.cluster) = (None, None);
+    // Loading `serve` would write to the node's directory.
+    (cli.flags.routes, cli.flags.cluster, cli.flags.serve) = (None, None, None);
     // Paths may be relative. Who may not look there is told below if a file is not found.
     let _ = std::env::set_current_dir(format!("/proc/{pid}/cwd"));
     let options = load::load(&cli)?.ok_or("the process only checks a configuration")?.options;

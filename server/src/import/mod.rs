@@ -71,7 +71,7 @@ fn import_stream(
     let damage: String = stream.damage.iter().map(|e| format!("\n  {e}")).collect();
     if !damage.is_empty() && !accept_loss {
         return Err(format!(
-            "not all of it can be read; take another replica or a backup, or import the {} \
+            "something would be lost; mend the cause, take another replica, or import the {} \
              messages that are whole with --accept-loss{damage}",
             stream.state.messages
         ));

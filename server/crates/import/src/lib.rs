@@ -44,6 +44,12 @@ pub enum Error {
     /// The files of a stream changed while they were read.
     #[error("{0} changed while it was read: stop nats-server first")]
     Changed(PathBuf),
+    /// Messages are kept only by the consumer of a mirror or source, which makes a new one.
+    #[error(
+        "consumer {0} holds messages for a mirror or source, which may miss them after the move: \
+         let nats-server run without publishers until it has them"
+    )]
+    Undelivered(String),
     /// The server refuses the stream, or does not answer.
     #[error("{0}")]
     Target(String),

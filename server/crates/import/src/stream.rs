@@ -8,7 +8,7 @@ use crate::index::Index;
 use crate::sequences::Sequences;
 use crate::{Error, Found};
 use gust_jetstream::api::StreamState;
-use gust_jetstream::config::StreamConfig;
+use gust_jetstream::config::{RetentionPolicy, StreamConfig};
 use gust_jetstream::json::{JsonRead, parse_lenient};
 use gust_jetstream::snapshot::files::{ConsumerMeta, StreamMeta, decode_state, sum};
 use gust_jetstream::snapshot::{ConsumerBackup, RestoreItem, RestoredMessage};
@@ -25,7 +25,7 @@ pub struct Stream<'a> {
     pub state: StreamState,
     /// Its consumers by name.
     pub consumers: BTreeMap<String, ConsumerBackup>,
-    /// What could not be read and is missing here.
+    /// What an import would lose.
     pub damage: Vec<Error>,
     /// What else the operator should know.
     pub notes: Vec<String>,
@@ -36,6 +36,8 @@ pub struct Stream<'a> {
     /// Blocks with the sequences they cover.
     blocks: Vec<(Block, RangeInclusive<u64>)>,
     live: Sequences,
+    /// Consumers whose files are damaged; lost unless another replica has them.
+    unreadable: Vec<(String, Error)>,
 }
 
 impl<'a> Stream<'a> {
@@ -61,6 +63,9 @@ impl<'a> Stream<'a> {
         for other in replicas {
             best.merge(other);
         }
+        let lost = best.unreadable.drain(..).filter(|(name, _)| !best.consumers.contains_key(name));
+        best.damage.extend(lost.map(|(_, e)| e));
+        best.check_takers();
         if !best.config.sources.is_empty() && best.state.messages < best.state.last_seq {
             best.notes.push(SOURCES.to_owned());
         }
@@ -108,13 +113,14 @@ impl<'a> Stream<'a> {
             fingerprint,
             blocks: Vec::new(),
             live: Sequences::default(),
+            unreadable: Vec::new(),
         };
         stream.read_blocks(seed.as_ref())?;
         for (name, dir) in entries(&dir.join("obs"))? {
             match stream.consumer(&name, &dir) {
                 Ok(consumer) => stream.consumers.extend(consumer.map(|c| (name, c))),
                 Err(e @ Error::Io(..)) => return Err(e),
-                Err(e) => stream.damage.push(e),
+                Err(e) => stream.unreadable.push((name, e)),
             }
         }
         Ok(stream)
@@ -197,6 +203,18 @@ impl<'a> Stream<'a> {
         Ok(Some(ConsumerBackup { name: name.to_owned(), config: meta.config, state }))
     }
 
+    fn check_takers(&mut self) {
+        if self.config.retention == RetentionPolicy::Limits {
+            return;
+        }
+        for consumer in self.consumers.values().filter(|c| c.config.sourcing) {
+            let floor = consumer.state.as_ref().map_or(0, |state| state.ack_floor.stream_seq);
+            if self.live.next(floor.saturating_add(1)).is_some() {
+                self.damage.push(Error::Undelivered(consumer.name.clone()));
+            }
+        }
+    }
+
     /// Takes from another replica the consumers that are further there.
     fn merge(&mut self, other: Stream<'_>) {
         // Such as that of a server which was away while the stream was deleted and made anew.
@@ -221,6 +239,7 @@ impl<'a> Stream<'a> {
                 self.consumers.insert(name, consumer);
             }
         }
+        self.unreadable.extend(other.unreadable);
         self.notes.extend(other.damage.iter().map(|e| format!("in another replica, {e}")));
     }
 }
