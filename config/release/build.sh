@@ -47,6 +47,8 @@ RUSTFLAGS+=" --remap-path-prefix=$(rustc --print sysroot)/lib/rustlib/src/rust=/
 export CFLAGS="-ffile-prefix-map=$home=/cargo"
 # mimalloc notes when it was built.
 CFLAGS+=' -Wno-builtin-macro-redefined -D__DATE__="-" -D__TIME__="-"'
+# Most of the code is cold. What is marked #[inline], is small or has one caller is inlined as ever.
+RUSTFLAGS+=" -Cllvm-args=-inlinedefault-threshold=75"
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true
 
 for arch; do
