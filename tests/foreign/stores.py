@@ -5,10 +5,11 @@ What nats-server serves from a store is the truth; Gust has to serve the same af
 
 import hashlib
 import random
+import re
 import shutil
 import subprocess
 
-from harness import Cluster, Server, Suite, equal, has, reference_binary, server_binary, until
+from harness import CACHE, ROOT, Cluster, Server, Suite, equal, free_port, has, reference_binary, server_binary, until
 from rawnats import Client, TimedOut
 
 suite = Suite("import")
@@ -150,7 +151,6 @@ def files(store):
 def run(*args, code=0):
     done = subprocess.run([server_binary(), "import", *map(str, args)], capture_output=True, text=True, timeout=300)
     said = done.stdout + done.stderr
-
     equal(done.returncode, code, "\n".join(line for line in said.splitlines() if ": imported" not in line))
     return said
 
@@ -234,6 +234,9 @@ def clustered():
         with Server(None, ACCOUNTS) as single:
             has(run(*sources, "--server", single.url, "--user", "a", "--password", "a"), "it had 3 replicas")
             equal(take(connect(single), "THREE", "work", None), [4], "next delivery")
+        for name, code in (("work", 0), ("single0", 1)):
+            next(f for s in old.servers for f in s.store.rglob(f"obs/{name}/o.dat")).write_bytes(b"damaged")
+            run(*sources, "--dry-run", code=code)
 
 
 def damaged():
@@ -281,6 +284,35 @@ def mistakes():
         equal(files(old.store), before, "the source")
 
 
+def undelivered():
+    """An interest stream keeps messages for a source that is full."""
+    with Server(reference_binary(), ACCOUNTS) as old:
+        a = connect(old)
+        stream(a, "ORIGIN", 0, retention="interest")
+        a.api("STREAM.CREATE.FULL", {"name": "FULL", "sources": [{"name": "ORIGIN"}], "max_msgs": 1, "discard": "new"})
+        until(lambda: list(old.store.rglob("obs/*/meta.sum")), "the source has its consumer", 60)
+        until(lambda: publish(a, "ORIGIN", 1) or state(a, "ORIGIN")["messages"] > 3, "messages wait", 60)
+        old.stop()
+        has(run("--from", old.store, "--dry-run", code=1), "ORIGIN: FAILED", "holds messages for a mirror or source")
+
+
+def mirrored():
+    """The commands of the guide for moving without a stop, as they are written."""
+    guide, port = (ROOT / "docs/migrating.md").read_text(), free_port()
+    remote = f'leafnodes {{ remotes: [{{ url: "nats://127.0.0.1:{port}" }}] }}'
+    with Server(reference_binary(), f"leafnodes {{ port: {port} }}", name="old", storing="domain: old") as old, \
+            Server(None, remote, storing="domain: new") as new:
+        publisher, reader = connect(old), connect(new)
+        stream(publisher, "ORDERS", 0, subjects=["orders.>"])
+        publish(publisher, "orders", 20)
+        for commands in re.findall(r"```sh\n(.*?)```", guide, re.S):
+            script = commands.replace("nats -s", f"{CACHE}/bin/nats -s").replace("-s OLD", f"-s {old.url}").replace("-s NEW", f"-s {new.url}")
+            done = subprocess.run(["sh", "-ec", script], cwd=new.dir, capture_output=True, text=True)
+            equal(done.returncode, 0, done.stderr)
+            until(lambda: state(reader, "ORDERS")["last_seq"] == 20, "the mirror has all", 60)
+        has(until(lambda: publisher.request("orders.new", "x").data, "publishes arrive", 60), b'"domain":"new"', b'"seq":21')
+
+
 def main():
     for version, ciphers in {"2.10.26": ("", "chacha"), "2.11.11": ("aes",), "2.12.8": ("",),
                              "2.14.6": ("chacha",), "2.15.1": ("", "aes")}.items():
@@ -288,7 +320,7 @@ def main():
             suite.run(f"{version} {cipher or 'plain'}", moves, version, cipher)
     for version in ("2.10.26", "2.15.1"):
         suite.run(f"{version} killed", killed, version)
-    for check in (clustered, damaged, mistakes):
+    for check in (clustered, damaged, mistakes, undelivered, mirrored):
         suite.run(check.__name__, check)
     suite.done()
 

@@ -24,7 +24,7 @@ import yaml
 from harness import ROOT, Server, Suite, equal, has, server_binary, until
 from kubelet import Workload, sh, wire_node
 from objects import CHART, CONFIG, manifest, one, overlay, render, validate, values
-from rawnats import Client, Closed, TimedOut
+from rawnats import Client, Closed, Raw, TimedOut
 from traffic import Traffic
 
 suite = Suite("packages")
@@ -34,7 +34,7 @@ TYPED = """config.cluster.enabled=true config.cluster.replicas=3 config.jetstrea
 config.jetstream.fileStore.pvc.size=200Gi config.jetstream.fileStore.pvc.storageClassName=ssd"""
 
 STREAMS = """
-config: { jetstream: { enabled: true }, admin: { enabled: true } }
+config: { jetstream: { enabled: true }, admin: { enabled: true }, leafnodes: { enabled: true }, mqtt: { enabled: true } }
 users:
   shop: { account: SHOP }
   audit: { account: SHOP, password: "of \\"her\\" own $X", permissions: { subscribe: "audit.>" } }
@@ -80,6 +80,8 @@ REFUSED = {
     "config.jetstream.fileStore.pvc.size=20GB": ["/config/jetstream/fileStore/pvc/size", "[KMGT]i?"],
     "config.clutser.enabled=true": ["'clutser' not allowed"],
     "preset=huge": ["/preset", "'nano', 'micro', 'small'"],
+    "config.mqtt.enabled=true": ["Set config.jetstream.enabled"],
+    "config.mqtt.prot=1": ["/config/mqtt"],
     "config.gateway.enabled=true": ["no gateway yet"],
     "config.nats.tls.enabled=true": ["there is no certificate", "config.nats.tls.secretName"],
     "config.websocket.ingress.enabled=true": ["config.websocket.enabled", "ingress.hosts"],
@@ -206,6 +208,11 @@ def streams(objects, image, user=None):
         equal(client.api("STREAM.INFO.ORDERS")["state"]["messages"], 1, "messages after a restart")
         if user:
             logins(objects, pod)
+            served = {p["name"]: p["port"] for p in one(objects, "Service", "nats")["spec"]["ports"]}
+            equal(served, {"nats": 4222, "leafnodes": 7422, "mqtt": 1883}, "ports of the Service")
+            for port in served.values():
+                Raw(port, pod.address).close()
+            equal(pod.get("/", 8322)[0], 0, "the console without TLS, from outside of the pod")
 
 
 def logins(objects, pod):

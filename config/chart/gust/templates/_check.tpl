@@ -4,7 +4,7 @@
 {{- if and .cluster.enabled (not (has (int .cluster.replicas) (list 1 3 5))) }}
 {{- fail (printf "config.cluster.replicas is %d: streams need a majority of the servers, so an even number survives no more failures than one server less, and two none at all. Use 1, 3 or 5." (int .cluster.replicas)) }}
 {{- end }}
-{{- range $name := list "leafnodes" "gateway" "mqtt" "profiling" }}
+{{- range $name := list "gateway" "profiling" }}
 {{- if index $.Values.config $name "enabled" }}
 {{- fail (printf "config.%s.enabled: version %s of the server has no %s yet. Set it to false." $name $.Chart.AppVersion $name) }}
 {{- end }}
