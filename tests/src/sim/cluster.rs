@@ -116,6 +116,7 @@ impl Cluster {
     fn run(&mut self, plan: &Plan) -> Result<Outcome, Violation> {
         (0..NODES).try_for_each(|at| self.start(at))?;
         self.wait_until(Self::is_formed)?;
+        self.raise_level();
         let mut length = 0;
         for (at_ms, lasts_ms, action) in &plan.actions {
             self.schedule(at_ms * MS, Step::Begin(*action, lasts_ms * MS));

@@ -456,7 +456,8 @@ impl Shell {
         self.change(AssetChange::Placed { group, servers, instead });
     }
 
-    fn change(&mut self, change: AssetChange) {
+    /// Begins a change of the registry.
+    pub fn change(&mut self, change: AssetChange) {
         self.send(META_GROUP, Input::Change(change, Box::new(|| {})));
     }
 

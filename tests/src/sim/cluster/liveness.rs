@@ -40,7 +40,7 @@ impl Cluster {
         self.wait_until(Self::is_recycled)?;
         self.wait_until(Self::is_well)?;
         self.check_stores()?;
-        self.pass(SECOND)?;
+        self.wait_until(Self::is_dormant)?;
         let sent = self.network.sent;
         self.pass(2 * SECOND)?;
         if self.network.sent > sent {
@@ -184,6 +184,12 @@ impl Cluster {
         let long: Vec<usize> = long.map(|(at, _)| at).collect();
         long.iter().for_each(|at| self.with(*at, Shell::checkpoint));
         require(long.is_empty(), || format!("the log of nodes {long:?} is not recycled"))
+    }
+
+    fn is_dormant(&mut self) -> Progress {
+        let is_awake = |group: &u64| self.shells().any(|(_, shell)| shell.is_awake(*group));
+        let awake = self.groups().into_iter().find(is_awake);
+        require(awake.is_none(), || format!("stream {awake:?} does not go dormant"))
     }
 
     /// Prints where all replicas stand.

@@ -110,7 +110,9 @@ fn shape(line: &Line) -> (usize, usize) {
 }
 
 fn is_heartbeat(line: &Line) -> bool {
-    let beats = [MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];
+    // The first is the report that goes with an answer.
+    let beats =
+        [MessageType::MsgSnapStatus, MessageType::MsgHeartbeat, MessageType::MsgHeartbeatResponse];
     matches!(line, Line::Raft(_, m) if beats.contains(&m.msg_type()))
 }
 

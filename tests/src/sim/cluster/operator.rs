@@ -5,6 +5,7 @@ use super::{Cluster, NODES};
 use crate::sim::config::ACCOUNT;
 use gust_jetstream::config::StreamConfig;
 use gust_jetstream::json;
+use gust_jetstream::registry::{AssetChange, ClusterChange, LEVEL};
 use gust_node::assets::META_GROUP;
 
 fn name(slot: usize) -> String {
@@ -49,6 +50,13 @@ impl Cluster {
             known.iter().find(|server| server.node == id).map(|server| server.replica)
         };
         Some((at, each(nodes).map(server).collect::<Option<_>>()?))
+    }
+
+    /// A new cluster goes to the level of its servers.
+    pub(super) fn raise_level(&mut self) {
+        if let Some(at) = self.meta_leader() {
+            self.with(at, |shell| shell.change(AssetChange::Cluster(ClusterChange::Level(LEVEL))));
+        }
     }
 
     pub(super) fn create(&mut self, slot: usize, kind: Kind, nodes: Nodes) {

@@ -63,6 +63,11 @@ impl Shell {
         self.bound.contains(&group)
     }
 
+    /// Whether it has one of several replicas of a stream, and ticks it.
+    pub fn is_awake(&self, group: u64) -> bool {
+        self.engines[shard_of(group)].get(group).is_some_and(|m| m.is_shared() && !m.is_dormant())
+    }
+
     /// Its replica of a group, unless that is away on an errand.
     pub fn group(&self, group: u64) -> Option<&Group> {
         self.engines[shard_of(group)].raft(group)

@@ -176,12 +176,14 @@ impl Registry {
 
     /// Puts others in the place of some members of a stream that has several.
     fn replace(&mut self, index: u64, group: u64, by: impl Fn(u64) -> Option<u64>) -> bool {
+        // The one to which a single replica moves.
+        let renews_newcomer = self.level() >= 2;
         self.rearrange(group, |members, wanted| {
             let now = if wanted.is_empty() { members } else { wanted };
             let has = |server| now.iter().any(|m| server_of(*m) == server && by(*m).is_none());
             match now.len().max(members.len()) {
                 // Nobody else has what it has.
-                0 | 1 if wanted.is_empty() || wanted == members => now.to_vec(),
+                0 | 1 if !renews_newcomer || wanted.is_empty() || wanted == members => now.to_vec(),
                 _ => now
                     .iter()
                     .filter_map(|m| match by(*m) {

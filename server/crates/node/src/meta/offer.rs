@@ -24,10 +24,12 @@ impl Meta {
             }
             Err(e) => return tracing::debug!("JetStream: the registry of another server: {e}"),
         }
-        let snapshot: Snapshot = match serde_json::from_slice(&offer.data) {
+        let mut snapshot: Snapshot = match serde_json::from_slice(&offer.data) {
             Ok(snapshot) => snapshot,
             Err(e) => return tracing::error!("JetStream: the registry of another server: {e}"),
         };
+        // That a stream had files here holds whatever the leader knows of it.
+        self.assets.read(|r| snapshot.founding.retain(|g| !r.knows(*g) || r.is_founding(*g)));
         let replica = Some(replica_of(self.assets.replica(), group, Some(&offer)));
         let kept = Snapshot { replica, covered: self.coverage.covers(), ..snapshot.clone() };
         let assets = self.assets.clone();
