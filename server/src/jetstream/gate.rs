@@ -29,8 +29,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Longer than a hand-over that fails at each step, and shorter than clients wait.
-const PATIENCE: Duration = Duration::from_secs(4);
+/// Longer than a hand-over that fails at each step.
+const PATIENCE: Duration = Duration::from_secs(8);
 
 type Subjects = Vec<(Box<[u8]>, StreamCall)>;
 

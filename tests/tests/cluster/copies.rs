@@ -2,12 +2,13 @@
 
 use crate::faults::damage;
 use crate::replicas::{info, place_of_leader, store, three, wait_until_equal};
-use crate::streams::{api, create, wait_for_leader};
+use crate::streams::{api, backup, create, restore, wait_for_leader};
 use crate::world::{Cluster, DEADLINE, next, within};
 use async_nats::Client;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 async fn scale(c: &Client, replicas: usize) {
@@ -58,12 +59,7 @@ async fn all_have(cluster: &mut Cluster, expected: &[Value]) -> Client {
 }
 
 fn shows_messages(path: &Path) -> bool {
-    match fs::read_dir(path) {
-        Ok(all) => all.flatten().any(|entry| shows_messages(&entry.path())),
-        Err(_) => {
-            String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).contains("xxxxxxxxx")
-        }
-    }
+    Command::new("grep").args(["-rqF", "xxxxxxxxx"]).arg(path).status().unwrap().success()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,6 +104,14 @@ async fn a_stream_in_memory_gets_replicas_with_all_it_has() {
     let c = all_have(&mut cluster, &expected).await;
     assert_eq!(api(&c, "CONSUMER.INFO.S.D", json!({})).await["ack_floor"]["stream_seq"], 2);
     assert_eq!(store(&c, "S.again", "5").await, 5, "its id is still known");
+    // A restore begins on one server as well.
+    let (config, data) = (info(&c, "S").await["config"].take(), backup(&c, "S").await);
+    api(&c, "STREAM.DELETE.S", json!({})).await;
+    let restored = restore(&c, &config, &data).await;
+    assert!(restored["error"].is_null(), "{restored}");
+    wait_until_equal(&c, "S", 3).await;
+    lead(&c, (place_of_leader(&c, "S").await + 1) % 3).await;
+    assert!(messages(&c).await == expected);
 }
 
 #[tokio::test(flavor = "multi_thread")]

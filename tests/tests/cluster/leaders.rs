@@ -1,6 +1,6 @@
 //! What clients notice when the leader of a stream changes, or there is none.
 
-use crate::replicas::{info, place_of_leader, store, three};
+use crate::replicas::{info, place_of_leader, store, three, wait_until_equal};
 use crate::streams::{api, create, publish, wait_for_leader};
 use crate::world::{Cluster, DEADLINE, next, wait_for, within};
 use async_nats::{Client, RequestErrorKind};
@@ -170,4 +170,24 @@ async fn a_frozen_leader_is_replaced() {
     assert_eq!(store(&clients[(at + 1) % 3], "S.x", "without").await, 4);
     signal(&cluster.servers[at], "CONT");
     assert_eq!(store(&clients[at], "S.x", "with").await, 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_a_follower_does_not_read_fills_no_route() {
+    // A route ends when 8 MB wait.
+    let cluster = Cluster::start(3, "jetstream {}\nmax_pending: 1MB\nwrite_deadline: \"2m\"");
+    cluster.servers.iter().for_each(wait_for_leader);
+    let c = cluster.client(0).await;
+    create(&c, "S", json!({ "num_replicas": 3 })).await;
+    wait_until_equal(&c, "S", 3).await;
+    let at = place_of_leader(&c, "S").await;
+    let (c, slow) = (cluster.client(at).await, &cluster.servers[(at + 1) % 3]);
+    signal(slow, "STOP");
+    for n in 0..30 {
+        store(&c, "S.x", &format!("{n} {}", "x".repeat(900_000))).await;
+    }
+    signal(slow, "CONT");
+    wait_until_equal(&c, "S", 3).await;
+    let log = cluster.servers[at].log();
+    assert!(!log.contains("Slow Consumer"), "{log}");
 }

@@ -190,8 +190,12 @@ mod tests {
         }
         disk.create_dir_all("meta").unwrap();
         disk.open("meta/assets-0000000000000001", OpenMode::Create).unwrap();
-        let mut found: Vec<_> =
-            registry(&disk).streams.into_iter().map(|r| (r.account, r.group, r.created)).collect();
+        let mut found: Vec<_> = registry(&disk)
+            .snapshot
+            .streams
+            .into_iter()
+            .map(|r| (r.account, r.group, r.created))
+            .collect();
         found.sort_by_key(|r| r.1);
         assert_eq!(found, made[1..], "the younger of two with one name");
     }

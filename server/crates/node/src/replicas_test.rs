@@ -254,7 +254,7 @@ fn a_hand_over_that_fails_ends_in_an_election() {
     three.visit(1, |member| member.hand_over(3));
     three.loses = |m| m.to == 3;
     three.opened = 0;
-    three.tick(28);
+    three.tick(48);
     assert_eq!(three.leaders(), [three.opened]);
 }
 

@@ -6,7 +6,7 @@
 //! 3. It stops, tells waiting pulls to ask again, and has raft transfer the leadership.
 //! 4. Whoever leads next [opens the gates](Gate::Open) and gets what waits there, in order.
 //!
-//! No step is waited for longer than a second, and there is no way back: if the successor does
+//! No step is waited for without a limit, and there is no way back: if the successor does
 //! not take over, there is an election.
 
 use super::Member;
@@ -15,8 +15,11 @@ use crate::io::{Account, Gate, Io, Output};
 use crate::subjects;
 use bytes::Bytes;
 
-/// Tenths of a second that a step may take.
-pub(super) const PATIENCE: u32 = 10;
+/// Tenths of a second for the gates to close, and for the log to take the rest. Going on without
+/// that costs clients their answers.
+const PATIENCE: u32 = 30;
+/// The same for the successor to take over. Going on without that costs an election.
+pub(super) const TRANSFER: u32 = 10;
 
 /// See the module documentation.
 pub(super) struct HandOver {
@@ -123,7 +126,7 @@ impl<A: Account> Member<A> {
     pub(super) fn pursue_hand_over(&mut self, io: &mut Io<'_, A>) -> bool {
         let hand_over = self.peers.as_ref().and_then(|p| p.hand_over.as_ref());
         let Some(&HandOver { to, term, step, waited }) = hand_over else { return false };
-        let is_late = waited > PATIENCE;
+        let is_late = waited > if step == Step::Transferring { TRANSFER } else { PATIENCE };
         let next = match step {
             _ if self.wants_away() => return false,
             _ if !self.group.is_leader() || self.group.term() != term => {

@@ -243,7 +243,7 @@ impl<A: Account> Member<A> {
         let has_none = self.leader().is_none();
         if let Some(peers) = self.peers.as_mut().filter(|_| has_none) {
             if self.group.term() != before {
-                peers.pause = if is_planned { hand_over::PATIENCE } else { VOTING };
+                peers.pause = if is_planned { hand_over::TRANSFER } else { VOTING };
             } else if lacks && peers.pause == 0 {
                 // That one will not get this vote, so nobody need wait for its turn to pass.
                 self.group.campaign();
