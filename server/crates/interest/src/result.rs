@@ -12,6 +12,8 @@ pub struct MatchResult<S> {
     pub queues: Vec<QueueMatch<S>>,
     /// Other servers with plain subscriptions, which get one copy each.
     pub remote: Vec<RemoteMatch<S>>,
+    /// Interest behind leafnodes, plain and of queue groups.
+    pub leafs: Vec<S>,
 }
 
 /// A queue group: its members on all matching subjects together. It has at least one,
@@ -39,14 +41,17 @@ pub struct RemoteMatch<S> {
 
 impl<S> Default for MatchResult<S> {
     fn default() -> Self {
-        MatchResult { plain: Vec::new(), queues: Vec::new(), remote: Vec::new() }
+        MatchResult { plain: Vec::new(), queues: Vec::new(), remote: Vec::new(), leafs: Vec::new() }
     }
 }
 
 impl<S> MatchResult<S> {
     /// Whether nobody is interested.
     pub fn is_empty(&self) -> bool {
-        self.plain.is_empty() && self.queues.is_empty() && self.remote.is_empty()
+        self.plain.is_empty()
+            && self.queues.is_empty()
+            && self.remote.is_empty()
+            && self.leafs.is_empty()
     }
 
     /// Subscriptions of this server in the result, queue members included.
@@ -75,6 +80,7 @@ impl<S> MatchResult<S> {
         self.plain.clear();
         self.queues.clear();
         self.remote.clear();
+        self.leafs.clear();
     }
 
     /// Bytes of the lists, without what an `S` points at.
@@ -84,7 +90,10 @@ impl<S> MatchResult<S> {
             .iter()
             .map(|q| size_of::<QueueMatch<S>>() + lists(&q.members, &q.remote))
             .sum();
-        size_of::<Self>() + lists(&self.plain, &self.remote) + queues
+        size_of::<Self>()
+            + lists(&self.plain, &self.remote)
+            + queues
+            + self.leafs.capacity() * size_of::<S>()
     }
 }
 

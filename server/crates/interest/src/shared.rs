@@ -67,6 +67,20 @@ impl<S> SharedSublist<S> {
         removed
     }
 
+    /// As [`Sublist::insert_leaf`].
+    pub fn insert_leaf(&self, subject: &[u8], queue: &[u8], id: u64, value: S) -> bool {
+        let mut list = self.list.write();
+        self.bump(subject);
+        list.insert_leaf(subject, queue, id, value)
+    }
+
+    /// As [`Sublist::remove_leaf`].
+    pub fn remove_leaf(&self, subject: &[u8], id: u64) -> bool {
+        let mut list = self.list.write();
+        self.bump(subject);
+        list.remove_leaf(subject, id)
+    }
+
     /// As [`Sublist::announce`] for many at once. Returns by how much the number of what
     /// others have here has changed.
     pub fn announce<'a>(

@@ -193,6 +193,39 @@ impl<S> Sublist<S> {
         removed
     }
 
+    /// As [`Sublist::insert`] for interest behind a leafnode, which is found in
+    /// [`MatchResult::leafs`]. Ids are unique per subject.
+    pub fn insert_leaf(&mut self, subject: &[u8], queue: &[u8], id: u64, value: S) -> bool {
+        let at = self.node_or_new(subject);
+        let remote = self.nodes[at as usize].remote.get_or_insert_default();
+        let new = remote.leafs.get_or_insert_default().insert(id, (queue.into(), value));
+        self.stats.subs += u64::from(new);
+        self.stats.inserts += u64::from(new);
+        new
+    }
+
+    /// Removes what [`Sublist::insert_leaf`] added. Whether it was there.
+    pub fn remove_leaf(&mut self, subject: &[u8], id: u64) -> bool {
+        let Some((at, path)) = self.path(subject) else { return false };
+        let node = &mut self.nodes[at as usize];
+        let Some(remote) = &mut node.remote else { return false };
+        if !remote.leafs.as_mut().is_some_and(|leafs| leafs.remove(id)) {
+            return false;
+        }
+        remote.leafs.take_if(|leafs| leafs.is_empty());
+        node.remote.take_if(|remote| remote.is_empty());
+        self.stats.subs -= 1;
+        self.stats.removes += 1;
+        self.prune(at, &path);
+        true
+    }
+
+    /// The weight that `server` announced last; 0: none.
+    pub fn announced(&self, server: u64, subject: &[u8], queue: &[u8]) -> u32 {
+        let remote = self.path(subject).and_then(|(at, _)| self.nodes[at as usize].remote.as_ref());
+        remote.map_or(0, |remote| remote.weight(server, queue))
+    }
+
     /// Sets what a server has on a subject: this takes the place of what it had there.
     /// A weight of 0 is nothing. Whether anything was changed.
     pub fn announce(&mut self, server: u64, of: &Announced<'_>, value: &S) -> bool

@@ -119,5 +119,8 @@ fn members<S>(mut visit: impl FnMut(Found<'_, S>)) -> impl FnMut(&Node<S>, &[u8]
         for (name, members) in node.queues() {
             list(name, members);
         }
+        for (id, (queue, value)) in node.remote.iter().flat_map(|remote| remote.leafs()) {
+            visit(Found { subject, queue, id: *id, value });
+        }
     }
 }

@@ -1,0 +1,213 @@
+//! Which subjects cross one connection: by the permissions of the dialer's user, by the deny
+//! lists of its remote, and by the rule that each side keeps its JetStream to itself
+//! (contract/cluster.md §3.5).
+
+use crate::LOOP_PROBE;
+use crate::op::ACK;
+use gust_account::Permissions;
+use gust_subject::{has_wildcards, matches, overlaps, subset};
+use std::sync::Arc;
+
+/// What both sides would answer or store, if it crossed.
+const JETSTREAM: [&[u8]; 3] = [b"$JS.API.", b"$KV.", b"$OBJ."];
+/// Where the servers of a nats-server cluster speak of their streams, in the system account.
+const REPLICATION: [&str; 2] = ["$JSC.>", "$NRG.>"];
+/// Where the answers go to requests that crossed accounts. Only who was asked knows the rest.
+pub const ANSWER: &[u8] = b"_R_.";
+/// What the streams of MQTT take and deliver.
+const MQTT: &[u8] = b"$MQTT.";
+/// What a supercluster of nats-servers puts before reply subjects.
+const GATEWAY_ANSWERS: [&[u8]; 2] = [b"_GR_.", b"$GR."];
+
+/// See the module documentation.
+#[derive(Debug, Default)]
+pub struct Border {
+    /// This server connected: it is the user.
+    pub dialed: bool,
+    /// What the user may do; `None`: everything.
+    pub permissions: Option<Arc<Permissions>>,
+    /// Subjects that are not sent,
+    pub deny_out: Vec<String>,
+    /// and not taken.
+    pub deny_in: Vec<String>,
+    /// The account uses the other side's JetStream as if it were here.
+    pub shares_jetstream: bool,
+}
+
+/// What becomes of something that the other side sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// It counts.
+    Take,
+    /// It is passed over.
+    Drop,
+    /// The other side was told that it may not: the connection ends.
+    Violation,
+}
+
+impl Border {
+    /// Keeps requests to a domain from leaving it, and so from being answered by a second one of
+    /// that name behind the other side. Either name may be empty; `is_system`: it is the system
+    /// account that is joined.
+    pub fn separate(&mut self, our_domain: &str, their_domain: &str, is_system: bool) {
+        for (domain, deny) in [(our_domain, &mut self.deny_out), (their_domain, &mut self.deny_in)]
+        {
+            if is_system {
+                deny.extend(REPLICATION.map(String::from));
+            }
+            if our_domain != their_domain && !domain.is_empty() {
+                deny.push(format!("$JS.{domain}.API.>"));
+            }
+        }
+    }
+
+    /// Whether a message may be sent, for a member of `queue` if that is not empty.
+    #[inline]
+    pub fn sends(&self, subject: &[u8], queue: &[u8]) -> bool {
+        !self.denies(&self.deny_out, subject) && self.permits(self.dialed, subject, queue)
+    }
+
+    /// What becomes of a message that came, for these queue groups.
+    #[inline]
+    pub fn takes<'q>(&self, subject: &[u8], mut queues: impl Iterator<Item = &'q [u8]>) -> Verdict {
+        let permits = |queue: &[u8]| self.permits(!self.dialed, subject, queue);
+        if self.denies(&self.deny_in, subject) {
+            Verdict::Drop
+        } else if permits(b"") || subject.starts_with(ANSWER) || queues.any(permits) {
+            Verdict::Take
+        } else if self.dialed || subject.starts_with(ACK) || subject.starts_with(MQTT) {
+            // nats-server sends these whatever the permissions say.
+            Verdict::Drop
+        } else {
+            Verdict::Violation
+        }
+    }
+
+    /// Whether the other side is told of interest: only if it could send something for it.
+    pub fn announces(&self, subject: &[u8], queue: &[u8]) -> bool {
+        if is_infrastructure(subject) {
+            return true;
+        }
+        let covers = |deny: &String| subset(subject, deny.as_bytes());
+        if self.is_jetstream(subject) || self.deny_in.iter().any(covers) {
+            return false;
+        }
+        if !has_wildcards(subject) {
+            return self.permits(!self.dialed, subject, queue);
+        }
+        let written = self.permissions.as_deref().map(Permissions::source);
+        let side =
+            written.and_then(|p| if self.dialed { &p.subscribe } else { &p.publish }.as_ref());
+        let meets =
+            |allow: &String| allow.split(' ').take(1).any(|a| overlaps(subject, a.as_bytes()));
+        side.is_none_or(|side| {
+            side.allow.as_ref().is_none_or(|allow| allow.is_empty() || allow.iter().any(meets))
+                && !side.deny.iter().any(covers)
+        })
+    }
+
+    /// What becomes of interest that the other side announced. With wildcards it is taken, and
+    /// [`Border::sends`] decides about each message.
+    pub fn hears(&self, subject: &[u8], queue: &[u8]) -> Verdict {
+        if !gust_subject::valid_subscribe(subject) || self.is_jetstream(subject) {
+            Verdict::Drop
+        } else if is_infrastructure(subject) || has_wildcards(subject) || self.sends(subject, queue)
+        {
+            Verdict::Take
+        } else if self.dialed || subject.starts_with(MQTT) || self.permits(false, subject, b"") {
+            Verdict::Drop
+        } else {
+            Verdict::Violation
+        }
+    }
+
+    #[inline]
+    fn permits(&self, from_user: bool, subject: &[u8], queue: &[u8]) -> bool {
+        self.permissions.as_ref().is_none_or(|p| {
+            if from_user { p.can_publish(subject) } else { p.can_subscribe(subject, queue) }
+        })
+    }
+
+    #[inline]
+    fn denies(&self, list: &[String], subject: &[u8]) -> bool {
+        self.is_jetstream(subject) || list.iter().any(|deny| matches(subject, deny.as_bytes()))
+    }
+
+    #[inline]
+    fn is_jetstream(&self, subject: &[u8]) -> bool {
+        subject.starts_with(b"$")
+            && !self.shares_jetstream
+            && JETSTREAM.iter().any(|space| subject.starts_with(space))
+    }
+}
+
+/// Interest that the servers need whatever a user may do.
+fn is_infrastructure(subject: &[u8]) -> bool {
+    subject.starts_with(LOOP_PROBE.as_bytes())
+        || GATEWAY_ANSWERS.iter().any(|prefix| subject.starts_with(prefix))
+}
+
+/// Whether servers act on what is sent to `subject`. On the wire a request cannot be told from
+/// an answer or a delivery that somebody had sent there, so those stay where they are.
+#[inline]
+pub fn is_service(subject: &[u8]) -> bool {
+    if !subject.starts_with(b"$") {
+        return false;
+    }
+    let services = ["$JS.API.>", "$JS.*.API.>", "$JS.ACK.>", "$SYS.REQ.>"];
+    services.iter().any(|service| matches(subject, service.as_bytes()))
+        && !matches(subject, b"$JS.*.API.$KV.>")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hello::Info;
+    use std::iter::empty;
+
+    /// Of the hub and of the leaf.
+    fn pair() -> [Border; 2] {
+        let info = br#"{"export":{"allow":["up.>"],"deny":["up.no"]},
+                        "import":{"allow":["down.*","work q"]}}"#;
+        let permissions = Info::read(info).unwrap().granted().unwrap().map(Arc::new);
+        [false, true].map(|dialed| Border {
+            dialed,
+            permissions: permissions.clone(),
+            ..Border::default()
+        })
+    }
+
+    #[test]
+    fn a_leaf_that_keeps_to_its_border_is_never_closed() {
+        let [hub, leaf] = pair();
+        for subject in ["up.a", "up.no", "down.a", "down.a.b", "work", ">", "*.a", "$LDS.x"] {
+            for (s, queue) in ["", "q", "other"].map(|q| (subject.as_bytes(), q.as_bytes())) {
+                assert!(!leaf.sends(s, queue) || hub.takes(s, empty()) == Verdict::Take);
+                assert!(
+                    !hub.sends(s, queue) || leaf.takes(s, [queue].into_iter()) == Verdict::Take
+                );
+                assert_eq!(leaf.announces(s, queue), hub.hears(s, queue) == Verdict::Take);
+            }
+        }
+    }
+
+    #[test]
+    fn the_hub_does_not_rely_on_that() {
+        let [hub, _] = pair();
+        for subject in ["up.no", "down.a", "_GR_.cccccc.ssssss.up.a", "$LDS.x"] {
+            assert_eq!(hub.takes(subject.as_bytes(), empty()), Verdict::Violation, "{subject}");
+        }
+        assert_eq!(hub.takes(b"$JS.ACK.s.c.1.1.1.1.1", empty()), Verdict::Drop);
+        assert_eq!(hub.hears(b"up.a", b""), Verdict::Violation);
+        assert!(!hub.sends(b"work", b"") && !hub.announces(b"secret.*", b""));
+    }
+
+    #[test]
+    fn jetstream_crosses_only_by_the_name_of_its_domain() {
+        let mut border = Border::default();
+        border.separate("edge", "hub", false);
+        let sent = ["$JS.API.INFO", "$KV.b.k", "$JS.edge.API.INFO", "$JS.hub.API.INFO"];
+        assert_eq!(sent.map(|s| border.sends(s.as_bytes(), b"")), [false, false, false, true]);
+        assert_eq!(sent.map(|s| border.announces(s.as_bytes(), b"")), [false, false, true, false]);
+    }
+}
