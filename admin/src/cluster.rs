@@ -30,6 +30,8 @@ const FORWARD: Duration = Duration::from_secs(30);
 pub(crate) enum Question {
     /// Its row of `GET /nodes`.
     Node,
+    /// Its rows of `GET /leafnodes`.
+    Leafnodes,
     /// The streams it leads or cannot serve.
     Streams,
     /// Connections, subscriptions and messages in and out, by account.
@@ -96,6 +98,7 @@ impl Plane {
                 api::extend(&mut row, self.control.nodes().into_iter().next().unwrap_or_default());
                 encode(&row)
             }
+            Question::Leafnodes => encode(&self.control.leafnodes()),
             Question::Streams => encode(&self.control.streams().await),
             Question::Traffic => {
                 let all = self.control.accounts(None).into_iter();

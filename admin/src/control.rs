@@ -85,6 +85,8 @@ pub trait Control: Send + Sync + 'static {
     fn findings(&self) -> Vec<Value>;
     /// The servers of the cluster, this one first, as `GET /nodes` shows them.
     fn nodes(&self) -> Vec<Value>;
+    /// Its leafnode connections and its remotes that have none, as `GET /leafnodes` shows them.
+    fn leafnodes(&self) -> Vec<Value>;
     /// Settings that differ from the defaults, as `GET /config` shows them.
     fn settings(&self) -> Later<'_, Value>;
     /// Reads the configuration again, or only tells what would change.

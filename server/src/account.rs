@@ -4,12 +4,14 @@
 
 use crate::extensions::Extensions;
 use crate::jetstream::usage::Usage;
+use crate::leafnode::link::Leafs;
 use crate::route::link::Way;
 use crate::subscription::Subscription;
 use bytes::Bytes;
-use gust_cluster::told::{Place, Told};
+use gust_cluster::told::{Place, Told, leaf_queue};
 use gust_config::options::accounts::JetStreamAccountLimits;
 use gust_interest::{Announced, SharedSublist};
+use gust_leafnode::told::Source;
 use gust_node::io::Tier;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
@@ -32,6 +34,11 @@ pub struct AccountState {
     pub interest: Interest,
     /// Client connections bound to it now.
     pub connections: AtomicI64,
+    /// Leafnode connections bound to it now.
+    pub leafnodes: AtomicI64,
+    /// What those are told; `None` before the first. The interest changes under this lock, so that
+    /// the first finds each subscription once.
+    pub leafs: parking_lot::Mutex<Option<Box<Leafs>>>,
     /// Messages and bytes published by clients that have left it.
     pub received: Traffic,
     /// Messages and bytes delivered to clients that have left it.
@@ -146,6 +153,8 @@ impl AccountState {
             name: name.to_owned(),
             interest: Interest::default(),
             connections: AtomicI64::new(0),
+            leafnodes: AtomicI64::new(0),
+            leafs: parking_lot::Mutex::default(),
             received: Traffic::default(),
             sent: Traffic::default(),
             slow_consumers: AtomicU64::new(0),
@@ -161,26 +170,69 @@ impl AccountState {
     /// Adds a subscription to the interest, or replaces the one with its id there. Whether
     /// it is new.
     pub fn listen(&self, sub: &Arc<Subscription>) -> bool {
-        let new = self.interest.insert(&sub.subject, &sub.queue, sub.id, sub.clone());
+        let mut leafs = self.leafs.lock();
+        let new = match sub.leaf() {
+            None => self.interest.insert(&sub.subject, &sub.queue, sub.id, sub.clone()),
+            Some(_) => self.interest.insert_leaf(&sub.subject, &sub.queue, sub.id, sub.clone()),
+        };
         if new {
-            self.announce(sub, 1);
+            self.announce(leafs.as_deref_mut(), sub, sub.weight());
         }
         new
     }
 
     /// Removes a subscription from the interest. Whether it was there.
     pub fn unlisten(&self, sub: &Subscription) -> bool {
-        let removed = self.interest.remove(&sub.subject, &sub.queue, sub.id);
+        let mut leafs = self.leafs.lock();
+        let removed = match sub.leaf() {
+            None => self.interest.remove(&sub.subject, &sub.queue, sub.id),
+            Some(_) => self.interest.remove_leaf(&sub.subject, sub.id),
+        };
         if removed {
-            self.announce(sub, -1);
+            self.announce(leafs.as_deref_mut(), sub, -sub.weight());
         }
         removed
     }
 
+    /// The queue group of `sub`, behind a leafnode connection, has so many members now.
+    pub fn reweigh(&self, sub: &Subscription, weight: u32) {
+        let Some(leaf) = sub.leaf() else { return };
+        let mut leafs = self.leafs.lock();
+        let before = leaf.weight.swap(weight, Relaxed);
+        self.announce(leafs.as_deref_mut(), sub, i64::from(weight) - i64::from(before));
+    }
+
+    /// Enters what the peer `server` announced of its own interest, which leads to `way`. Returns
+    /// by how much the number of such entries has changed.
+    pub fn hear<'a>(
+        &self,
+        server: u64,
+        all: impl Iterator<Item = Announced<'a>>,
+        way: &Arc<Subscription>,
+    ) -> i64 {
+        let mut leafs = self.leafs.lock();
+        let Some(leafs) = &mut *leafs else { return self.interest.announce(server, all, way) };
+        let mut change = 0;
+        for one in all {
+            let before = self.interest.read().announced(server, one.subject, one.queue);
+            change += self.interest.announce(server, [one], way);
+            let by = i64::from(one.weight) - i64::from(before);
+            leafs.count(one.subject, one.queue, Source::Cluster, by);
+        }
+        change
+    }
+
     /// Tells the other servers that a subscription came or went, if they need to know.
-    fn announce(&self, sub: &Subscription, by: i64) {
+    fn announce(&self, leafs: Option<&mut Leafs>, sub: &Subscription, by: i64) {
+        if let Some(leafs) = leafs {
+            leafs.count(&sub.subject, &sub.queue, sub.source(), by);
+        }
         let Some(told) = self.told.as_ref().filter(|_| sub.is_announced()) else { return };
-        let (subject, queue) = (&sub.subject[..], &sub.queue[..]);
+        let of_leaf = match sub.source() {
+            Source::Leaf(origin) => Some(leaf_queue(&sub.queue, origin)),
+            _ => None,
+        };
+        let (subject, queue) = (&sub.subject[..], of_leaf.as_deref().unwrap_or(&sub.queue));
         // Told while locked: of two changes the later one is heard last.
         let mut told = told.lock();
         if let Some(weight) = told.count(subject, queue, by) {
@@ -211,7 +263,12 @@ impl AccountState {
 
     /// Whether somebody is connected to it.
     pub fn is_active(&self) -> bool {
-        self.connections.load(Relaxed) > 0
+        self.connections.load(Relaxed) > 0 || self.leafnodes.load(Relaxed) > 0
+    }
+
+    /// The number of its leafnode connections, or of its clients.
+    pub fn places(&self, leafnodes: bool) -> &AtomicI64 {
+        if leafnodes { &self.leafnodes } else { &self.connections }
     }
 
     /// Takes over the traffic of a connection that leaves it.

@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// A connection that is gone, as `/connz?state=closed` shows it.
 #[derive(Debug, Clone)]
@@ -26,6 +26,8 @@ pub struct ConnRow {
     pub cid: u64,
     /// Peer address.
     pub addr: std::net::SocketAddr,
+    /// See [`Client::kind_name`].
+    pub kind: &'static str,
     /// See [`Client::client_type`].
     pub client_type: &'static str,
     /// Start, ns.
@@ -59,6 +61,7 @@ impl ConnRow {
         Self {
             cid: c.cid,
             addr: c.addr,
+            kind: c.kind_name(),
             client_type: c.client_type(),
             start: c.start,
             last_activity: c.last_activity.load(Relaxed),
@@ -82,17 +85,20 @@ pub struct Registry {
     live: Mutex<HashMap<u64, Arc<Client>>>,
     closed: Mutex<VecDeque<Closed>>,
     keep_closed: usize,
+    /// So many of the live ones are leafnodes.
+    leafnodes: AtomicUsize,
 }
 
 impl Registry {
     /// Remembers at most `keep_closed` closed connections, dropping the oldest.
     pub fn new(keep_closed: usize) -> Self {
-        Self { live: Mutex::default(), closed: Mutex::default(), keep_closed }
+        Self { live: Mutex::default(), closed: Mutex::default(), keep_closed, leafnodes: 0.into() }
     }
 
     /// Adds a live connection.
     pub fn insert(&self, client: &Arc<Client>) {
         self.live.lock().insert(client.cid, client.clone());
+        self.leafnodes.fetch_add(client.leafnode.into(), Relaxed);
     }
 
     /// Moves a connection to the closed ring.
@@ -100,6 +106,7 @@ impl Registry {
         if self.live.lock().remove(&client.cid).is_none() {
             return;
         }
+        self.leafnodes.fetch_sub(client.leafnode.into(), Relaxed);
         self.remember(client, reason, now);
     }
 
@@ -120,9 +127,9 @@ impl Registry {
         self.live.lock().get(&cid).cloned()
     }
 
-    /// Live connections.
+    /// Live connections of clients.
     pub fn len(&self) -> usize {
-        self.live.lock().len()
+        self.live.lock().len().saturating_sub(self.leafnodes.load(Relaxed))
     }
 
     /// Whether nobody is connected.
@@ -135,6 +142,11 @@ impl Registry {
         let mut v: Vec<_> = self.live.lock().values().cloned().collect();
         v.sort_by_key(|c| c.cid);
         v
+    }
+
+    /// Those of them that are no leafnodes.
+    pub fn clients(&self) -> Vec<Arc<Client>> {
+        self.all().into_iter().filter(|c| !c.leafnode).collect()
     }
 
     /// The closed ring, oldest first.

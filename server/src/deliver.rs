@@ -4,12 +4,13 @@ use crate::account::AccountState;
 use crate::client::Client;
 use crate::exchange::via::Via;
 use crate::jetstream::api::rights;
+use crate::leafnode::link::FromLeaf;
 use crate::protocol_log;
 use crate::shard::Shard;
-use crate::shard::mailbox::Mail;
 use crate::stats::add;
 use crate::subscription::{Subscription, Take, Target};
 use crate::trace::HOP;
+use crate::trace::event::ROUTE;
 use crate::trace::record::Trace;
 use bytes::Bytes;
 use gust_cluster::msg::{Gated, Msg};
@@ -17,8 +18,7 @@ use gust_cluster::plan::{self, Receivers};
 use gust_edge::outbound::Pushed;
 use gust_edge::reason::CloseReason;
 use gust_interest::MatchResult;
-use gust_jetstream::error::{self, ApiError};
-use gust_node::{StreamCall, StreamMail, TOO_MANY};
+use gust_node::StreamCall;
 use gust_wire::client::{Digits, encode};
 use gust_wire::headers::Headers;
 use std::sync::Arc;
@@ -49,6 +49,8 @@ pub struct Message<'a> {
     pub to: &'a [u8],
     /// The service import it came through last, if any.
     pub via: Option<&'a Via<'a>>,
+    /// The leafnode connection it came over, if any.
+    pub leaf: Option<&'a FromLeaf<'a>>,
     /// Where what happens to it is written down, if it is traced.
     pub trace: Option<&'a Arc<Trace>>,
     /// One of many that came at once, with more behind them: its receivers need not
@@ -70,6 +72,7 @@ impl<'a> Message<'a> {
             owner: None,
             to: subject,
             via: None,
+            leaf: None,
             trace: None,
             streamed: false,
             asks: false,
@@ -110,6 +113,11 @@ impl<'a> Message<'a> {
         } else {
             encode::msg_header(out, self.subject, sid, reply, size);
         }
+    }
+
+    /// See [`FromLeaf::stays_here`].
+    pub fn stays_here(&self) -> bool {
+        self.leaf.is_some_and(|from| from.stays_here)
     }
 
     /// The same message with buffers of its own.
@@ -187,19 +195,20 @@ pub struct Delivered {
 }
 
 /// Takes one message to those whom its plan names.
-struct Hand<'a> {
-    shard: &'a Shard,
-    account: &'a Arc<AccountState>,
-    m: &'a Message<'a>,
-    origin: Origin<'a>,
-    plain: &'a [Arc<Subscription>],
-    sum: Delivered,
+pub(crate) struct Hand<'a> {
+    pub shard: &'a Shard,
+    pub account: &'a Arc<AccountState>,
+    pub m: &'a Message<'a>,
+    pub origin: Origin<'a>,
+    pub plain: &'a [Arc<Subscription>],
+    pub sum: Delivered,
 }
 
 impl Hand<'_> {
     fn gated(&self) -> Gated {
         match self.origin {
             Origin::Peer { gated, .. } if self.m.via.is_none() => gated,
+            _ if self.m.stays_here() => Gated::default(),
             _ => Subscription::gated(self.plain),
         }
     }
@@ -217,7 +226,8 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
     }
 
     fn reaches(&mut self, to: &Arc<Subscription>) -> bool {
-        matches!(&to.target, Target::Route(way) if way.is_open() && way.may_carry(self.m.to))
+        to.way().is_some_and(|way| way.is_open() && way.may_carry(self.m.to))
+            && !self.m.stays_here()
     }
 
     fn there<'q>(
@@ -227,10 +237,10 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
         queues: impl Iterator<Item = &'q [u8]> + Clone,
     ) {
         let (shard, m) = (self.shard, self.m);
-        let Target::Route(way) = &to.target else { return };
+        let Some(way) = to.way() else { return };
         // That server goes on with the trace, and delivers nothing if it is only to be told.
         let traced = m.trace.map(|trace| {
-            let hop = trace.sent(way.link.rid, &way.server);
+            let hop = trace.sent(ROUTE, way.link.rid, &way.server, self.hop());
             Headers::new(m.headers).set(HOP, hop.as_bytes())
         });
         let msg = Msg {
@@ -239,6 +249,7 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
             is_request: is_request(m, self.origin),
             schedules_elsewhere: schedules_elsewhere(m, self.origin),
             gated: self.gated(),
+            leaf: m.leaf.map_or(&[], |from| from.origin),
             to: m.to,
             subject: m.subject,
             reply: m.reply,
@@ -265,7 +276,7 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
 /// control and parts of a backup have one, and go where a client said.
 pub fn is_request(m: &Message<'_>, origin: Origin<'_>) -> bool {
     let asks = match origin {
-        Origin::Client(_) => true,
+        Origin::Client(_) => !m.leaf.is_some_and(|from| from.is_delivery),
         Origin::Server => m.asks,
         // The server it came from has looked.
         Origin::Peer { is_request, .. } => is_request,
@@ -282,8 +293,9 @@ pub fn used_once(subject: &[u8]) -> bool {
 }
 
 /// Whether a message's schedule publishes where its sender may not.
-fn schedules_elsewhere(m: &Message<'_>, origin: Origin<'_>) -> bool {
+pub fn schedules_elsewhere(m: &Message<'_>, origin: Origin<'_>) -> bool {
     match origin {
+        Origin::Client(_) if m.leaf.is_some_and(|from| from.is_unstorable) => true,
         Origin::Client(client) => rights::schedules_elsewhere(client, m.headers),
         Origin::Server => false,
         // The server it came from has looked.
@@ -352,7 +364,12 @@ impl Shard {
     ) -> Delivered {
         let sum = Delivered::default();
         let mut hand = Hand { shard: self, account, m, origin, plain: &found.plain, sum };
-        plan::deliver(found, only_queue, || self.rng.next(), &mut hand);
+        if found.leafs.is_empty() {
+            plan::deliver(found, only_queue, || self.rng.next(), &mut hand);
+        } else {
+            let all = only_queue.is_empty();
+            hand.across(found, all, &|queue| all || queue == only_queue, false);
+        }
         hand.sum
     }
 
@@ -365,10 +382,13 @@ impl Shard {
         m: &Message<'_>,
         origin: Origin<'_>,
         plain: bool,
-        queues: impl Iterator<Item = &'q [u8]>,
+        queues: impl Iterator<Item = &'q [u8]> + Clone,
     ) {
         let sum = Delivered::default();
         let mut hand = Hand { shard: self, account, m, origin, plain: &found.plain, sum };
+        if !found.leafs.is_empty() {
+            return hand.across(found, plain, &|queue| queues.clone().any(|q| q == queue), true);
+        }
         if plain {
             for sub in &found.plain {
                 hand.here(sub);
@@ -421,7 +441,7 @@ impl Shard {
             Target::Channel(tx) => tx.try_send(m.to_owned_message()).is_ok(),
             Target::Receiver(to) => return to.receive(self, account, m, origin, sum),
             // Its plan names those, see `Hand`.
-            Target::Route(_) => false,
+            Target::Route(_) | Target::Leaf(_) => false,
         };
         sum.receivers += usize::from(took);
         took
@@ -506,53 +526,6 @@ impl Shard {
         }
         self.server.unsubscribe(self, account, sub);
         client.ended.lock().push(sub.sid.clone());
-    }
-
-    fn deliver_to_stream(
-        &self,
-        shard: usize,
-        group: u64,
-        call: &StreamCall,
-        m: &Message<'_>,
-        account: &Arc<AccountState>,
-        origin: Origin<'_>,
-    ) -> bool {
-        if *call != StreamCall::Publish {
-            if !self.server.backlog.admits(account, call) {
-                if call.is_request() && !m.reply.is_empty() {
-                    self.publish(account, m.reply, &Message::new(m.reply, b"", TOO_MANY, b""), b"");
-                }
-                return true;
-            }
-        } else if let Some(why) = self.refusal(account, group, m, origin) {
-            crate::jetstream::api::refuse(self, account, m.reply, &why);
-            return true;
-        }
-        let OwnedMessage { subject, reply, headers, payload } = m.to_owned_message();
-        let call = call.clone();
-        let mail = StreamMail { group, call, subject, reply, headers, payload, telling: None };
-        self.mail(shard, Mail::Stream(mail));
-        true
-    }
-
-    /// Why a message is not published to the stream `group`, if there is a reason.
-    pub fn refusal(
-        &self,
-        account: &AccountState,
-        group: u64,
-        m: &Message<'_>,
-        origin: Origin<'_>,
-    ) -> Option<ApiError> {
-        if let Some(js) = &*self.server.jetstream.look()
-            && js.lane.state.is_fenced()
-            && let Some(why) = js.refusal(group)
-        {
-            return Some(why);
-        }
-        if !self.server.backlog.admits(account, &StreamCall::Publish) {
-            return Some(error::stream_too_many_requests());
-        }
-        schedules_elsewhere(m, origin).then(error::message_schedules_target_invalid)
     }
 
     /// Publishes as the server itself, looking the receivers up without the

@@ -42,6 +42,9 @@ impl PortsFile {
         if listening.cluster.is_some() {
             doc.insert("cluster".into(), url("nats", listening.cluster).into());
         }
+        if listening.leafnodes.is_some() {
+            doc.insert("leafnodes".into(), url("nats", listening.leafnodes).into());
+        }
         // Readers poll for the file: it must appear whole.
         let temp = path.with_extension("ports.tmp");
         std::fs::write(&temp, serde_json::to_string_pretty(&doc)?)?;

@@ -19,7 +19,7 @@ pub async fn run(server: &Arc<Server>) {
     shutdown::lame_duck(server).await;
     server.routes.changed.notify_one();
     resign(server).await;
-    let clients = server.clients.all();
+    let clients = server.clients.clients();
     if clients.is_empty() {
         server.stop();
         return;
@@ -31,7 +31,7 @@ pub async fn run(server: &Arc<Server>) {
     let grace = Duration::from_nanos(options.limits.lame_duck_grace_period_ns.max(0) as u64);
     tokio::time::sleep(grace).await;
     let all = Duration::from_nanos(options.limits.lame_duck_duration_ns.max(0) as u64);
-    let clients = server.clients.all();
+    let clients = server.clients.clients();
     if !clients.is_empty() {
         tracing::info!("Closing existing clients");
         let n = clients.len() as u32;

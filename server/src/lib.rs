@@ -22,6 +22,7 @@ pub mod health;
 pub mod import;
 pub mod jetstream;
 pub mod lame_duck;
+pub mod leafnode;
 pub mod listener;
 pub mod load;
 pub mod log;

@@ -57,6 +57,13 @@ pub fn received(server: &Server, client: &Client, op: &ClientOp<'_>) {
     }
 }
 
+/// An operation of a leafnode came in, at the start of `bytes`.
+#[cold]
+pub fn received_line(server: &Server, client: &Client, bytes: &[u8]) {
+    let Some(label) = label(server, client) else { return };
+    tracing::trace!("{label} - <<- [{}]", words(&[first_line(bytes)]));
+}
+
 /// Lines without a payload go out. INFO is left out, as there.
 #[cold]
 pub fn sent(server: &Server, client: &Client, lines: &[u8]) {

@@ -21,6 +21,8 @@ pub struct Listening {
     pub interfaces: Vec<IpAddr>,
     /// Address for other servers.
     pub cluster: Option<SocketAddr>,
+    /// Address for leafnodes.
+    pub leafnodes: Option<SocketAddr>,
 }
 
 /// Where it listens now. On a managed node that changes.
@@ -60,6 +62,16 @@ pub fn client_urls(options: &Options, listening: &Listening, websocket: bool) ->
         return listening.interfaces.iter().map(|ip| address(&ip.to_string(), port)).collect();
     }
     vec![address(host, port)]
+}
+
+/// Where leafnodes reach the server, `host:port`; the host may stand for all its addresses.
+pub fn leafnode_url(options: &Options, listening: &Listening) -> Option<String> {
+    let (block, port) = (&options.leafnodes, listening.leafnodes?.port());
+    let said = gust_config::options::advertised(&block.advertise);
+    Some(match said.filter(|(host, _)| !host.is_empty()) {
+        Some((host, own)) => address(&host, own.unwrap_or(port)),
+        None => address(&block.listen.host, port),
+    })
 }
 
 /// The addresses of this machine that others may reach it at.

@@ -73,22 +73,30 @@ fn put(
     }
     for name in changed {
         if let Some(account) = rules.account(name)
-            && let Some(limit) = account.limits.max_connections
             && let Some(state) = server.accounts.get(name)
         {
-            close_excess(&state, &clients, limit);
+            close_excess(&state, &clients, false, account.limits.max_connections);
+            close_excess(&state, &clients, true, account.limits.max_leafnodes);
         }
     }
 }
 
-/// Closes the newest connections of an account that has more than it may.
-fn close_excess(account: &AccountState, clients: &[Arc<Client>], limit: i64) {
-    let excess = account.connections.load(Relaxed) - limit.max(0);
+/// Closes the newest clients, or `leafnodes`, of an account that has more than it may.
+fn close_excess(
+    account: &AccountState,
+    clients: &[Arc<Client>],
+    leafnodes: bool,
+    limit: Option<i64>,
+) {
+    let excess = limit.map_or(0, |limit| account.places(leafnodes).load(Relaxed) - limit.max(0));
     if excess <= 0 {
         return;
     }
     // Sorted by id, and ids are given in the order of arrival.
-    let of_account = clients.iter().rev().filter(|c| c.facts.lock().account == account.name);
+    let of_account = clients
+        .iter()
+        .rev()
+        .filter(|c| c.leafnode == leafnodes && c.facts.lock().account == account.name);
     for client in of_account.take(excess as usize) {
         dismiss(
             client,

@@ -9,8 +9,8 @@ use crate::reload::{self, Reloader};
 use crate::server::{COMPATIBLE, Server};
 use crate::tokens::in_force;
 use crate::{
-    admin, clock, exchange, files, handles, jetstream, listener, monitor, reachable, revocation,
-    route, shard, signals, system, tls,
+    admin, clock, exchange, files, handles, jetstream, leafnode, listener, monitor, reachable,
+    revocation, route, shard, signals, system, tls,
 };
 use gust_account::AccountSet;
 use gust_config::Options;
@@ -210,6 +210,7 @@ async fn main_loop(
     let mqtt = crate::mqtt::opening::bind(&o)?;
     let websocket = if is_managed { Vec::new() } else { websocket::bind(&o)? };
     let routes = route::listen::bind(&o)?;
+    let leafnodes = leafnode::listen::bind(&o)?;
     server.listening.set(Listening {
         client: client_addr,
         monitor: shown(&monitor),
@@ -217,6 +218,7 @@ async fn main_loop(
         mqtt: shown(&mqtt),
         websocket: shown(&websocket),
         cluster: shown(&routes),
+        leafnodes: shown(&leafnodes),
         interfaces: if server.routes.is_on { reachable::interfaces() } else { Vec::new() },
     });
     for (listeners, encrypted) in [(monitor, false), (monitor_tls, true)] {
@@ -229,9 +231,15 @@ async fn main_loop(
     let accepting: Vec<_> = accept(clients, Door::Client)
         .chain(accept(websocket, Door::Websocket))
         .chain(accept(mqtt, Door::Mqtt))
+        .chain(
+            leafnodes
+                .into_iter()
+                .map(|l| tokio::spawn(leafnode::listen::accept(server.clone(), l))),
+        )
         .collect();
     route::listen::start(server, routes);
     tokio::spawn(crate::allocator::release_when_idle());
+    tokio::spawn(leafnode::dial::run(server.clone()));
     tokio::spawn(ocsp::refresh::run(server.tls.staples.clone(), server.stopped()));
     tokio::spawn(ocsp::cache_file::run(server.tls.statuses.clone(), server.stopped()));
     admin::start(server, applier, program, log.lines())?;

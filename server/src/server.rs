@@ -277,9 +277,19 @@ impl Server {
         let own = match kind {
             ConnectionKind::Websocket => options.websocket.authorization.timeout_ns,
             ConnectionKind::Mqtt | ConnectionKind::MqttWs => options.mqtt.authorization.timeout_ns,
+            _ if kind.is_leafnode() => options.leafnodes.authorization.timeout_ns,
             _ => 0,
         };
         if own > 0 { own } else { options.authorization.timeout_ns.max(1) }
+    }
+
+    /// Time for which the socket of such a connection may take nothing, ns.
+    pub fn write_deadline(&self, kind: ConnectionKind) -> i64 {
+        let options = self.options.load();
+        match options.leafnodes.write_deadline_ns {
+            own @ 1.. if kind.is_leafnode() => own,
+            _ => options.limits.write_deadline_ns,
+        }
     }
 
     /// Nonce for a new connection; only offered when nkeys are in use.
@@ -373,10 +383,13 @@ impl Server {
         account: Option<&Arc<AccountState>>,
         reason: CloseReason,
     ) {
-        self.stats.connections.fetch_sub(1, Relaxed);
+        match client.leafnode {
+            true => self.stats.count_lost_leafnode(reason),
+            false => drop(self.stats.connections.fetch_sub(1, Relaxed)),
+        }
         self.clients.remove(client, reason, clock::now());
         if let Some(account) = account {
-            account.connections.fetch_sub(1, Relaxed);
+            account.places(client.leafnode).fetch_sub(1, Relaxed);
             account.book(client.traffic(true));
         }
     }

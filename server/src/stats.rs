@@ -1,6 +1,7 @@
 //! Server-wide counters. Each shard adds what it counted at the end of a turn,
 //! so no message touches a shared cache line.
 
+use gust_edge::reason::CloseReason;
 use std::cell::Cell;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
@@ -61,8 +62,22 @@ counters! {
     slow_consumers,
     /// Connections closed as stale.
     stale_connections,
+    /// Leafnode connections among the slow consumers,
+    slow_leafnodes,
+    /// and among the stale ones.
+    stale_leafnodes,
     /// Times a publisher was made to wait for a slow receiver.
     stalled_clients,
+}
+
+impl Stats {
+    /// A leafnode connection has ended.
+    pub fn count_lost_leafnode(&self, reason: CloseReason) {
+        use CloseReason::{SlowConsumerPendingBytes, SlowConsumerWriteDeadline, StaleConnection};
+        let slow = matches!(reason, SlowConsumerPendingBytes | SlowConsumerWriteDeadline);
+        self.slow_leafnodes.fetch_add(slow.into(), Relaxed);
+        self.stale_leafnodes.fetch_add((reason == StaleConnection).into(), Relaxed);
+    }
 }
 
 /// Adds to a shard-local counter.

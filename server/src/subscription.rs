@@ -3,11 +3,13 @@
 use crate::account::AccountState;
 use crate::client::Client;
 use crate::deliver::{OwnedMessage, Receiver};
+use crate::leafnode::link::{Exit, LeafInterest, Link};
 use crate::route::link::Way;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use gust_account::DeliveryFilter;
 use gust_cluster::msg::Gated;
+use gust_leafnode::told::Source;
 use gust_node::StreamCall;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
@@ -90,6 +92,8 @@ pub enum Target {
     Receiver(Box<dyn Receiver>),
     /// To another server of the cluster.
     Route(Arc<Way>),
+    /// To somebody behind a leafnode connection.
+    Leaf(Box<LeafInterest>),
 }
 
 /// Outcome of counting a delivery against `max`.
@@ -132,6 +136,7 @@ impl Subscription {
             Target::Client(_) | Target::Channel(_) | Target::Stream { .. } => true,
             Target::Receiver(to) => to.is_announced(self),
             Target::Route(_) => false,
+            Target::Leaf(leaf) => matches!(leaf.source(), Source::Leaf(_)),
         }
     }
 
@@ -158,6 +163,37 @@ impl Subscription {
             StreamCall::Pull(_) | StreamCall::Ack | StreamCall::Flow(_) => gated().consumer,
             StreamCall::Direct | StreamCall::Inbound(_) => false,
         }
+    }
+
+    /// Where it leads, if that is behind a leafnode connection.
+    #[inline]
+    pub fn leaf(&self) -> Option<&LeafInterest> {
+        if let Target::Leaf(leaf) = &self.target { Some(leaf) } else { None }
+    }
+
+    /// The leafnode connection of this server that announced it.
+    pub fn link(&self) -> Option<&Arc<Link>> {
+        if let Exit::Link(link, None) = &self.leaf()?.exit { Some(link) } else { None }
+    }
+
+    /// The way to the other server of the cluster that announced it.
+    #[inline]
+    pub fn way(&self) -> Option<&Arc<Way>> {
+        if let Target::Route(way) = &self.target {
+            return Some(way);
+        }
+        if let Exit::Peer(way, _) = &self.leaf()?.exit { Some(way) } else { None }
+    }
+
+    /// As what it is counted for leafnode connections,
+    pub fn source(&self) -> Source<'_> {
+        self.leaf().map_or(Source::Here, LeafInterest::source)
+    }
+
+    /// and for how many.
+    #[inline]
+    pub fn weight(&self) -> i64 {
+        self.leaf().map_or(1, |leaf| leaf.weight.load(Relaxed).into())
     }
 
     /// Counts one delivery.
@@ -189,6 +225,7 @@ impl Subscription {
     pub fn client(&self) -> Option<&Arc<Client>> {
         match &self.target {
             Target::Client(c) => Some(c),
+            Target::Leaf(_) => self.link().map(|link| &link.client),
             Target::Receiver(to) => to.mqtt_client(),
             _ => None,
         }

@@ -1,6 +1,7 @@
 //! TLS of the listeners: what is in force, and who is let in.
 
-use arc_swap::ArcSwapOption;
+use crate::leafnode::remote::Settings;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use gust_config::Options;
 use gust_config::options::ocsp::OcspCache;
 use gust_config::options::tls::TlsOptions;
@@ -81,6 +82,8 @@ pub struct TlsState {
     websocket: ArcSwapOption<ListenerTls>,
     admin: ArcSwapOption<ListenerTls>,
     routes: ArcSwapOption<RouteTls>,
+    leafnodes: ArcSwapOption<ListenerTls>,
+    remotes: ArcSwap<Vec<Arc<Settings>>>,
     /// OCSP answers about the certificates of clients.
     pub statuses: Arc<Cache>,
     /// Statuses that are handed out with the certificates in force.
@@ -95,6 +98,8 @@ pub struct Prepared {
     websocket: Option<Arc<ListenerTls>>,
     admin: Option<Arc<ListenerTls>>,
     routes: Option<Arc<RouteTls>>,
+    leafnodes: Option<Arc<ListenerTls>>,
+    remotes: Vec<Arc<Settings>>,
     ocsp_cache: Option<OcspCache>,
     /// It was configured and not only implied.
     cache_on_disk: bool,
@@ -117,6 +122,8 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
     let clients = build("tls", options.tls.as_ref())?;
     let mqtt = build("mqtt tls", options.mqtt.tls.as_ref())?;
     let websocket = build("websocket tls", options.websocket.tls.as_ref())?;
+    let leafnodes = build("leafnodes tls", options.leafnodes.tls.as_ref())?;
+    let remotes = options.leafnodes.remotes.iter().map(Settings::read).collect::<Result<_, _>>()?;
     let admin = build("admin tls", options.admin.tls.as_ref())?;
     if clients.as_ref().is_some_and(|tls| tls.settings.first && tls.settings.fallback.is_none()) {
         warnings.push(
@@ -127,24 +134,31 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
     let routes = routes.map(|tls| RouteTls::build(tls, options, &mut warnings).map(Arc::new));
     let routes = routes.transpose()?;
     let checks = |t: &Option<Arc<ListenerTls>>| t.as_ref().is_some_and(|t| t.ocsp_peer.is_some());
-    let ocsp_cache = (checks(&clients) || checks(&websocket) || checks(&mqtt))
-        .then(|| options.ocsp_cache.clone().unwrap_or_default());
+    let ocsp_cache =
+        (checks(&clients) || checks(&websocket) || checks(&mqtt) || checks(&leafnodes))
+            .then(|| options.ocsp_cache.clone().unwrap_or_default());
     let cache_on_disk = options.ocsp_cache.is_some();
-    Ok(Prepared { clients, mqtt, websocket, admin, routes, ocsp_cache, cache_on_disk, warnings })
+    Ok(Prepared {
+        clients,
+        mqtt,
+        websocket,
+        admin,
+        routes,
+        leafnodes,
+        remotes,
+        ocsp_cache,
+        cache_on_disk,
+        warnings,
+    })
 }
 
 /// Reads the files of connections that this version does not have, as nats-server does
 /// when it starts: a wrong name is found now, not when they are there.
 fn read_unused(options: &Options) -> Result<(), String> {
-    let (leafnodes, gateway) = (&options.leafnodes, &options.gateway);
-    let listeners = [("leafnodes", &leafnodes.tls), ("gateway", &gateway.tls)];
-    for (name, tls) in listeners {
-        if let Some(tls) = tls {
-            ListenerTls::build(tls, &format!("{name} tls"), options, &mut Vec::new())?;
-        }
+    if let Some(tls) = &options.gateway.tls {
+        ListenerTls::build(tls, "gateway tls", options, &mut Vec::new())?;
     }
-    let remotes = leafnodes.remotes.iter().map(|r| &r.tls);
-    for tls in remotes.chain(gateway.gateways.iter().map(|g| &g.tls)).flatten() {
+    for tls in options.gateway.gateways.iter().filter_map(|g| g.tls.as_ref()) {
         let place = place(tls, "tls of a remote server");
         if !tls.ca_file.is_empty() {
             authorities(&tls.ca_file, &place)?;
@@ -159,8 +173,9 @@ fn read_unused(options: &Options) -> Result<(), String> {
 
 impl Prepared {
     fn staples(&self) -> Vec<Arc<Staple>> {
-        let listeners =
-            [&self.clients, &self.mqtt, &self.websocket, &self.admin].into_iter().flatten();
+        let listeners = [&self.clients, &self.mqtt, &self.websocket, &self.admin, &self.leafnodes]
+            .into_iter()
+            .flatten();
         let listeners = listeners.map(|tls| &**tls);
         let routes = self.routes.iter().map(|tls| &tls.listener);
         listeners.chain(routes).flat_map(|tls| tls.staples.iter().cloned()).collect()
@@ -210,6 +225,8 @@ impl TlsState {
         self.websocket.store(prepared.websocket);
         self.admin.store(prepared.admin);
         self.routes.store(prepared.routes);
+        self.leafnodes.store(prepared.leafnodes);
+        self.remotes.store(Arc::new(prepared.remotes));
         self.staples.replace(staples);
     }
 
@@ -226,6 +243,16 @@ impl TlsState {
     /// TLS with other servers; `None`: plain TCP.
     pub fn routes(&self) -> Option<Arc<RouteTls>> {
         self.routes.load_full()
+    }
+
+    /// TLS of the listener for leafnodes; `None`: plain TCP.
+    pub fn leafnodes(&self) -> Option<Arc<ListenerTls>> {
+        self.leafnodes.load_full()
+    }
+
+    /// The leafnode remotes, each with its TLS.
+    pub fn remotes(&self) -> Arc<Vec<Arc<Settings>>> {
+        self.remotes.load_full()
     }
 
     /// TLS of the admin listener; `None`: plain HTTP.

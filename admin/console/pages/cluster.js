@@ -95,6 +95,32 @@ function Groups({ nodes }) {
     </section></div>`;
 }
 
+const traffic = (title, field) => ({ title, cls: "r p1", cell: (l) => (l.connected ? whole(l[field]) : "–") });
+const LEAFNODES = [
+  { title: "Server", cls: "name", cell: (l) => html`<span class="row"><span class="mono">${l.name}</span>
+      <span class="tag">${l.is_spoke ? "hub" : "leaf"}</span></span>` },
+  { title: "Account", cell: (l) => l.account },
+  { title: "Domain", cls: "p2", cell: (l) => l.domain || "–" },
+  { title: "Node", cls: "p2", cell: (l) => l.node },
+  { title: "Round trip", cls: "r p2", cell: (l) => (l.connected ? `${+l.rtt_ms.toPrecision(2)} ms` : "–") },
+  traffic("Messages in", "in_msgs"),
+  traffic("Messages out", "out_msgs"),
+  { title: "For", cls: "r", cell: (l) => span(since(l.since)) },
+  { title: "State", cls: "ind bare",
+    cell: (l) => html`<${Pill} kind=${l.connected ? "ok" : "bad"}>${l.connected ? "Connected" : "Cut off"}<//>` },
+];
+
+function Leafnodes() {
+  const list = useList("leafnodes", {}, 200).data;
+  return list?.total > 0 && html`<div class="sheet gapped"><section class="cell flush">
+    <div class="cell-h"><h2>Leafnodes</h2><span class="small dim">
+      ${list.total > list.items.length && `${list.items.length} of `}${whole(list.total)}</span></div>
+    <${Scroll} label="Leafnodes"><${Table} columns=${LEAFNODES} rows=${list.items} label="Leafnodes"
+      rowKey=${(l) => `${l.node}/${l.account}/${l.id ?? l.name}`} /><//>
+    ${list.items.filter((l) => l.error).map((l) => html`<p class="pad mid">${l.node} to ${l.error}.</p>`)}
+    </section></div>`;
+}
+
 const Address = ({ url }) =>
   html`<span class="secret"><code>${url}</code><${Copy} text=${url} what="address" /></span>`;
 
@@ -114,6 +140,7 @@ export default function Cluster() {
         ${(list) => html`<${Table} columns=${columns} rows=${list.items} rowKey=${(n) => n.name} label="Nodes" />`}
       <//><//></section></div>
     ${many && html`<${Groups} nodes=${load.data.items} />`}
+    <${Leafnodes} />
     ${facts && html`<div class="sheet c12 gapped">
       <section class="cell s6"><div class="cell-h"><h2>Reachable at</h2></div><${Pairs} of=${[
         ["Clients", facts.client_urls.map((url) => html`<${Address} url=${url} />`)],

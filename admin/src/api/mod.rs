@@ -110,6 +110,7 @@ endpoints! {
     POST "/nodes/{n}/actions/stepdown" OPERATOR, nodes::step_down, true, "Has another server lead the cluster";
     POST "/nodes/{n}/actions/drain" OPERATOR, nodes::drain, true, "Has others lead all that it leads";
     POST "/nodes/{n}/actions/remove" ADMIN, nodes::remove, true, "Takes a server out of the cluster";
+    GET "/leafnodes" VIEWER, nodes::leafnodes, false, "Leafnode connections, and remotes that have none";
     GET "/raft/groups" VIEWER, nodes::groups, false, "Leader and replicas of each stream";
     GET "/alerts" VIEWER, server::alerts, false, "What needs a person";
     GET "/alerts/rules.yaml" VIEWER, server::rules, false, "Alert rules for Prometheus";

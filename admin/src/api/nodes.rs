@@ -5,6 +5,7 @@ use super::list::List;
 use super::streams::{names, read};
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
+use crate::cluster::Question;
 use crate::control::StreamFacts;
 use crate::problem::{Kind, Problem};
 use serde::Deserialize;
@@ -64,6 +65,21 @@ pub async fn list(call: Call) -> Outcome {
     };
     let list = List::new(&call.query())?.without(&snapshot.partial);
     Ok(json(200, &Value::Object(list.page(nodes.iter().map(describe).collect())?)))
+}
+
+/// `GET /leafnodes`
+pub async fn leafnodes(call: Call) -> Outcome {
+    let (told, partial) = call.plane.ask_all::<Vec<Value>>(Question::Leafnodes).await;
+    let mut rows = Vec::new();
+    for (node, own) in told {
+        for mut row in own {
+            super::extend(&mut row, json!({ "node": node }));
+            rows.push(row);
+        }
+    }
+    rows.sort_by_key(|row| row["connected"] == true);
+    let list = List::new(&call.query())?.without(&partial);
+    Ok(json(200, &Value::Object(list.page(rows)?)))
 }
 
 /// `GET /raft/groups`

@@ -1,18 +1,25 @@
 //! Options that are read and checked but do nothing in this version.
 
 use super::Options;
+use super::cluster::WriteTimeout;
 
 impl Options {
     /// Names of configured features that are not active yet and that nobody misses who
     /// connects; the server warns of each once.
     #[must_use]
     pub fn inactive(&self) -> Vec<String> {
+        let leads_to_domain = self.default_js_domain.values().any(|domain| !domain.is_empty());
         let features = [
             ("prof_port", self.profile_port != 0),
             ("prof_block_rate", self.profile_block_rate != 0),
             ("syslog", self.log.syslog || !self.log.remote_syslog.is_empty()),
             ("feature_flags", !self.feature_flags.is_empty()),
-            ("default_js_domain", !self.default_js_domain.is_empty()),
+            ("default_js_domain with operators", leads_to_domain && self.is_operator_mode()),
+            (
+                "extension_hint: will_extend",
+                self.jetstream.extension_hint.eq_ignore_ascii_case("will_extend"),
+            ),
+            ("leafnodes.write_timeout: close", self.leafnodes.write_timeout == WriteTimeout::Close),
         ];
         features.iter().filter(|(_, used)| *used).map(|(name, _)| (*name).to_owned()).collect()
     }
@@ -22,13 +29,7 @@ impl Options {
     #[must_use]
     pub fn missing_links(&self) -> Vec<String> {
         let gateway = self.gateway.listen.is_set() || !self.gateway.gateways.is_empty();
-        let (leafnodes, remotes) =
-            (self.leafnodes.listen.is_set(), !self.leafnodes.remotes.is_empty());
-        let links = [
-            ("gateway", gateway, "has no gateways: other clusters are not reached"),
-            ("leafnodes.remotes", remotes, "has no leafnodes: their servers are not reached"),
-            ("leafnodes", leafnodes, "has no leafnodes: those that come are not let in"),
-        ];
+        let links = [("gateway", gateway, "has no gateways: other clusters are not reached")];
         let sentence = |(name, _, lacks): &(&str, bool, &str)| {
             format!(
                 "{name} is configured, but this version {lacks}. Remove {name}, or keep \

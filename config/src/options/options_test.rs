@@ -269,9 +269,9 @@ fn links_that_are_not_there_are_named() {
         ("cluster {port: 6222}", vec![]),
         ("gateway {name: A, port: 7222}", vec!["gateway"]),
         ("gateway {name: A, gateways: [{name: B, url: \"nats://b:7222\"}]}", vec!["gateway"]),
-        ("leafnodes {port: 7422}", vec!["leafnodes"]),
+        ("leafnodes {port: 7422}", vec![]),
         ("mqtt {port: 1883}", vec![]),
-        ("leafnodes {remotes: [{url: \"nats://b:7422\"}]}", vec!["leafnodes.remotes"]),
+        ("leafnodes {remotes: [{url: \"nats://b:7422\"}]}", vec![]),
     ] {
         let links = options(text).missing_links();
         let names: Vec<_> = links.iter().map(|link| link.split(' ').next().unwrap()).collect();

@@ -294,6 +294,10 @@ impl Control for Plug {
         health::findings(&self.0)
     }
 
+    fn leafnodes(&self) -> Vec<Value> {
+        crate::monitor::leafz::overview(&self.0)
+    }
+
     fn nodes(&self) -> Vec<Value> {
         let progress = self.1.progress.lock().clone();
         system::nodes(&self.0, &progress)

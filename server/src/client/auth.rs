@@ -249,8 +249,10 @@ impl Session {
         let account = self.shard.server.accounts.get_or_make(&identity.account.name);
         // Logging in again into the same account takes no second place.
         let already = self.account.as_ref().is_some_and(|a| a.name == account.name);
-        let limit = identity.account.limits.max_connections.filter(|_| !already);
-        let count = &account.connections;
+        let limits = &identity.account.limits;
+        let limit =
+            if self.client.leafnode { limits.max_leafnodes } else { limits.max_connections };
+        let (limit, count) = (limit.filter(|_| !already), account.places(self.client.leafnode));
         let more = |n: i64| limit.is_none_or(|limit| n < limit).then_some(n + 1);
         count.fetch_update(Relaxed, Relaxed, more).is_ok().then_some(account)
     }

@@ -18,6 +18,7 @@ pub mod greeting;
 pub mod opening;
 pub mod ops;
 pub mod pending;
+pub mod protocol;
 pub mod publish;
 pub mod recheck;
 pub mod session;
@@ -38,6 +39,8 @@ pub mod signal {
     pub const PING: u8 = 32;
     /// The rules changed: see whether it is still allowed what it does.
     pub const RULES: u8 = 64;
+    /// Others have queued lines of its [protocol](super::protocol) that no shard is going to write.
+    pub const PROTOCOL: u8 = 128;
 }
 
 /// A client connection as every thread may see it.
@@ -57,6 +60,8 @@ pub struct Client {
     pub websocket: Option<Box<WebsocketFacts>>,
     /// It speaks MQTT: no line of the NATS protocol may go to it.
     pub mqtt: bool,
+    /// It is another server, at either end of a leafnode connection.
+    pub leafnode: bool,
     /// CONNECT said `headers`.
     pub headers: AtomicBool,
     /// CONNECT said `echo` (or nothing).
@@ -255,6 +260,7 @@ impl Client {
             out,
             websocket: None,
             mqtt: false,
+            leafnode: false,
             headers: AtomicBool::new(false),
             echo: AtomicBool::new(true),
             in_msgs: AtomicU64::new(0),
@@ -337,12 +343,19 @@ impl Client {
         match self.websocket {
             None if self.mqtt => ConnectionKind::Mqtt,
             Some(_) if self.mqtt => ConnectionKind::MqttWs,
+            None if self.leafnode => ConnectionKind::Leafnode,
+            Some(_) if self.leafnode => ConnectionKind::LeafnodeWs,
             None => ConnectionKind::Standard,
             Some(_) => ConnectionKind::Websocket,
         }
     }
 
-    /// The same in the words of monitoring and events.
+    /// `kind` in monitoring and events.
+    pub fn kind_name(&self) -> &'static str {
+        if self.leafnode { "Leafnode" } else { "Client" }
+    }
+
+    /// `type` in the words of monitoring and events.
     pub fn client_type(&self) -> &'static str {
         match self.websocket {
             _ if self.mqtt => "mqtt",
@@ -353,11 +366,12 @@ impl Client {
 
     /// `ip:port - cid:N - "v1.2:go:name" - "A/user:a"`, the label of its log
     /// lines; the last part comes with the login. With WebSocket it says `wid`,
-    /// and first the address a proxy speaks for; with MQTT `mid`.
+    /// and first the address a proxy speaks for; with MQTT `mid`, of a leafnode `lid`.
     pub fn label(&self) -> String {
         let (addr, cid, facts) = (self.addr, self.cid, self.facts.lock().label());
         match &self.websocket {
             _ if self.mqtt => format!("{addr} - mid:{cid}{facts}"),
+            _ if self.leafnode => format!("{addr} - lid:{cid}{facts}"),
             None => format!("{addr} - cid:{cid}{facts}"),
             Some(ws) => match ws.forwarded_for {
                 None => format!("{addr} - wid:{cid}{facts}"),

@@ -286,8 +286,10 @@ impl Leaving {
     /// meanwhile.
     pub async fn run(mut self) {
         let Some(account) = self.account.take() else { return };
+        // Each leafnode connection of the account is told of each.
+        let step = STEP.div_ceil(1 + account.leafnodes.load(Relaxed) as usize / 8);
         loop {
-            let rest = self.subs.len().saturating_sub(STEP);
+            let rest = self.subs.len().saturating_sub(step);
             for sub in self.subs.drain(rest..) {
                 drop_subscription(&self.shard, &self.client, &account, &sub);
             }

@@ -129,6 +129,7 @@ impl Session {
             owner: Some(chunk),
             to: subject,
             via: None,
+            leaf: None,
             trace,
             // Somebody waits for an answer, and for the question before it.
             streamed: self.streaming && op.reply.is_empty() && !once,
@@ -149,7 +150,7 @@ impl Session {
 
     /// The subject without this server's JetStream domain, if it has it: an
     /// import every account has when a domain is configured.
-    fn out_of_domain(&self, subject: &[u8]) -> Option<Bytes> {
+    pub fn out_of_domain(&self, subject: &[u8]) -> Option<Bytes> {
         if !subject.starts_with(b"$JS.") {
             return None;
         }
@@ -200,7 +201,7 @@ impl Session {
 
     /// Whether the server may send its answer to a request there. Stored messages
     /// come as answers too: else who may ask for them could write anywhere.
-    fn may_be_answered(&self, subject: &[u8], reply: &[u8]) -> bool {
+    pub fn may_be_answered(&self, subject: &[u8], reply: &[u8]) -> bool {
         let Some(permissions) = &self.rights.permissions else { return true };
         reply.is_empty()
             || !subject.starts_with(b"$JS.")

@@ -44,8 +44,11 @@ impl Session {
         let server = &self.shard.server;
         let Some(facts) = self.client.facts.lock().tls.clone() else { return Ok(()) };
         let settings = match self.client.kind() {
-            ConnectionKind::Websocket | ConnectionKind::MqttWs => server.tls.websocket(),
+            ConnectionKind::Websocket | ConnectionKind::LeafnodeWs | ConnectionKind::MqttWs => {
+                server.tls.websocket()
+            }
             ConnectionKind::Mqtt => server.tls.mqtt(),
+            ConnectionKind::Leafnode => server.tls.leafnodes(),
             _ => server.tls.clients(),
         };
         let Some(Err(why)) = settings.map(|s| facts.is_pinned(&s.settings.pinned)) else {

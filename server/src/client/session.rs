@@ -2,6 +2,7 @@
 //! timers, and closes.
 
 use super::pending::PendingLogin;
+use super::protocol::Protocol;
 use super::{Client, signal};
 use crate::account::AccountState;
 use crate::clock;
@@ -95,6 +96,8 @@ pub struct Session {
     pub fullest: usize,
     /// What is processed came in a read that left more behind.
     pub streaming: bool,
+    /// What it speaks, if not the protocol of clients.
+    pub(super) other: Option<Box<dyn Protocol>>,
     /// The reading half.
     pub inbound: Inbound,
     /// The start of an operation that has not come in full,
@@ -195,6 +198,7 @@ pub fn open(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) -> Session {
         told_to_leave: false,
         fullest: 0,
         streaming: false,
+        other: None,
         inbound,
         partial: BytesMut::new(),
         need: 0,
@@ -211,7 +215,7 @@ pub fn open(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) -> Session {
     if let Err(reason) = session.recheck_certificate() {
         session.client.close(reason);
     }
-    if !session.client.mqtt {
+    if !session.client.mqtt && !session.client.leafnode {
         session.welcome();
     }
     if session.account.is_none() {
@@ -229,7 +233,7 @@ fn jitter(shard: &Shard) -> i64 {
 
 impl Session {
     /// Serves it until there is a reason to close.
-    async fn run(&mut self) -> CloseReason {
+    pub(super) async fn run(&mut self) -> CloseReason {
         loop {
             if let Err(reason) = self.wait().await {
                 return reason;
@@ -314,11 +318,13 @@ impl Session {
     }
 
     /// Processes what came and returns the [work](room::work) that was.
-    async fn consume(&mut self, mut chunk: Bytes) -> Result<u64, CloseReason> {
+    pub(super) async fn consume(&mut self, mut chunk: Bytes) -> Result<u64, CloseReason> {
         let mut work = 0;
         loop {
             let before = room::work(&self.shard.stats);
-            let (used, stop) = self.process(&chunk);
+            let (used, stop) = self
+                .with_other(|other, session| other.process(session, &chunk))
+                .unwrap_or_else(|| self.process(&chunk));
             work += room::work(&self.shard.stats) - before;
             chunk.advance(used);
             match stop {
@@ -400,7 +406,7 @@ impl Session {
             self.told_to_leave = true;
             self.send_info();
         }
-        Ok(())
+        self.with_other(|other, session| other.signalled(session, bits)).unwrap_or(Ok(()))
     }
 
     fn on_timer(&mut self) -> Result<(), CloseReason> {
@@ -413,7 +419,8 @@ impl Session {
         }
         self.expire(now)?;
         if let Some(since) = self.client.out.blocked_since()
-            && since.elapsed().as_nanos() as i64 > options.limits.write_deadline_ns
+            && since.elapsed().as_nanos() as i64
+                > self.shard.server.write_deadline(self.client.kind())
         {
             if let Some(account) = &self.account {
                 self.shard.server.slow_consumer(

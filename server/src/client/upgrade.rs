@@ -76,10 +76,17 @@ pub async fn run(shard: Rc<Shard>, socket: Arc<TcpStream>, addr: SocketAddr, ove
         options,
     };
     let opened = opening.open().await;
-    if opened.is_ok() {
+    if opened.as_ref().is_ok_and(|upgrade| upgrade.service != Service::Leafnode) {
         shard.server.stats.total_connections.fetch_add(1, Relaxed);
     }
     match opened {
+        Ok(upgrade) if upgrade.service == Service::Leafnode => {
+            // It takes no place of a client.
+            shard.server.stats.connections.fetch_sub(i64::from(!over_limit), Relaxed);
+            let (deflates, client) = (upgrade.compress, opening.client(upgrade));
+            let Opening { http, tls, .. } = opening;
+            crate::leafnode::listen::upgraded(&shard, client, http.inbound, tls, deflates);
+        }
         Ok(upgrade) if over_limit => opening.turn_away(upgrade).await,
         Ok(upgrade) => opening.begin(upgrade),
         Err(e) => {
@@ -133,7 +140,10 @@ impl Opening {
     async fn upgrade(&mut self) -> Result<Upgrade, OpeningError> {
         let ws = &self.options.websocket;
         let headers = ws.headers.iter().map(|(k, v)| (k.as_str(), v.as_str()));
-        Ok(self.http.upgrade(&policy(&self.options), headers).await?)
+        Ok(self
+            .http
+            .upgrade(&policy(&self.options), self.options.leafnodes.listen.is_set(), headers)
+            .await?)
     }
 
     /// The shared half of the connection, which speaks in frames.
@@ -150,6 +160,9 @@ impl Opening {
         // A message holds a publish of the largest size, if need be.
         let overhead = limits.max_control_line.max(0).saturating_add(64);
         let max_inflated = limits.max_payload.max(0).saturating_add(overhead) as usize;
+        // A leafnode puts all that it has queued into one.
+        let queued = if upgrade.service == Service::Leafnode { limits.max_pending } else { 0 };
+        let max_inflated = max_inflated.max(queued.max(0) as usize);
         let framing = WebsocketFraming::new(&upgrade, max_inflated, client.label());
         self.http.frame(&client.out, framing);
         client

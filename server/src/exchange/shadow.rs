@@ -5,6 +5,7 @@
 use super::crossing;
 use crate::account::AccountState;
 use crate::deliver::{Delivered, Message, Origin, Receiver};
+use crate::leafnode::link::{Exit, LeafInterest};
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
@@ -245,18 +246,22 @@ impl Table {
                     server.next_sub_id()
                 }
             };
+            let import = source.import.clone();
+            let target = match sub.link() {
+                // Its connection is to get one copy, however many of its subjects match.
+                Some(link) => {
+                    Target::Leaf(LeafInterest::new(Exit::Link(link.clone(), Some(import)), 1))
+                }
+                None => Target::Receiver(Box::new(Shadow {
+                    original: sub.clone(),
+                    account: account.clone(),
+                    import,
+                })),
+            };
             let shadow = Arc::new(Subscription {
                 queue: sub.queue.clone(),
                 sid: sub.sid.clone(),
-                ..Subscription::new(
-                    subject,
-                    id,
-                    Target::Receiver(Box::new(Shadow {
-                        original: sub.clone(),
-                        account: account.clone(),
-                        import: source.import.clone(),
-                    })),
-                )
+                ..Subscription::new(subject, id, target)
             });
             source.exporter.listen(&shadow);
             changed.push((source.exporter.clone(), shadow.subject.clone()));

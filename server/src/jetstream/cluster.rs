@@ -9,6 +9,7 @@ use super::copy::Copies;
 use super::{JetStream, shell};
 use crate::clock;
 use crate::health::{Cause, Kind, Reason};
+use crate::leafnode::remote::Remotes;
 use crate::route::peer::Peer;
 use crate::server::Server;
 use crate::shard::Shard;
@@ -275,6 +276,7 @@ pub fn start(server: &Arc<Server>, js: &Arc<JetStream>) {
         is_new: js.assets.replica() == 0,
         is_complete: false,
         unable: None,
+        cut_off: false,
     };
     js.health.set(Cause::Apart, vec![no_leader()]);
     if let Some(cluster) = runner.founding.cluster() {
@@ -346,6 +348,8 @@ struct Runner {
     is_complete: bool,
     /// Why new streams are not made here, as the others know it.
     unable: Option<&'static str>,
+    /// See [`Remotes::is_cut_off`].
+    cut_off: bool,
 }
 
 impl Runner {
@@ -423,7 +427,9 @@ impl Runner {
         let shard = self.ticks as usize % self.server.shard_count();
         shell::send(&self.server, shard, Input::Scrub(SCRUB));
         let unable = js.unable();
-        if std::mem::replace(&mut self.unable, unable) != unable {
+        let cut_off = self.server.extensions.get::<Remotes>().is_cut_off(now);
+        if (self.unable, self.cut_off) != (unable, cut_off) {
+            (self.unable, self.cut_off) = (unable, cut_off);
             self.server.routes.changed.notify_one();
         }
         if now - self.asked >= ASK {
@@ -489,6 +495,8 @@ impl Runner {
         before: &BTreeMap<NodeId, Arc<Peer>>,
     ) -> Servers {
         let (mut down, mut unfit) = (BTreeSet::new(), BTreeSet::new());
+        // If the hub itself is away, one leader is as good as another.
+        let has_hub = !self.cut_off || self.peers.values().any(|peer| !peer.about().cut_off);
         for (replica, node) in all.iter().filter(|(_, node)| **node != self.node) {
             // One that came back between two looks was down, and leads nothing any more.
             let stayed =
@@ -498,11 +506,14 @@ impl Runner {
                 down.insert(*replica);
                 continue;
             };
-            if about.ldm || about.gust.as_ref().is_some_and(|gust| !gust.unable.is_empty()) {
+            if about.ldm
+                || (about.cut_off && has_hub)
+                || about.gust.as_ref().is_some_and(|gust| !gust.unable.is_empty())
+            {
                 unfit.insert(*replica);
             }
         }
-        Servers { down, unfit, is_leaving: self.server.is_lame_duck() }
+        Servers { down, unfit, is_leaving: self.server.is_lame_duck() || (self.cut_off && has_hub) }
     }
 
     /// A new cluster has no version to go back to: it begins at the level of its founders.

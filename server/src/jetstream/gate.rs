@@ -84,7 +84,8 @@ impl Receiver for Entrance {
         // A traced message of another server comes here without the usual look at its origin.
         let is_foreign = matches!(origin, Origin::Peer { .. }) && m.via.is_none();
         let (group, call) = (self.group, self.call.clone());
-        if is_foreign || m.trace.is_some_and(|trace| trace.only) {
+        // A hub sends to each server, and all their gates would pass it on.
+        if is_foreign || m.stays_here() || m.trace.is_some_and(|trace| trace.only) {
             return false;
         }
         if call != StreamCall::Publish && !shard.server.backlog.admits(account, &call) {

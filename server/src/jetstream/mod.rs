@@ -25,6 +25,7 @@ pub mod foreign;
 mod gate;
 pub mod groups;
 pub mod health;
+mod intake;
 pub mod lane;
 pub mod limits;
 pub mod loss;

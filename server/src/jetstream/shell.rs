@@ -130,7 +130,10 @@ impl Around<AccountState> for Shard {
 
     fn is_taken(&self, consumer: &[u8], taker: &Taker) -> bool {
         let js = self.server.jetstream.look();
-        js.as_ref().is_none_or(|js| js.assets.is_taken(consumer, taker))
+        // Of a stream in another domain nothing is known here: it may only be cut off.
+        js.as_ref().is_none_or(|js| {
+            taker.domain != js.stores.domain || js.assets.is_taken(consumer, taker)
+        })
     }
 
     fn room(&self) -> Room {

@@ -30,7 +30,7 @@ pub fn detail(server: &Server, a: &AccountState) -> Value {
     put("expired", token.is_some_and(|t| t.is_expired(clock::now() / SECOND)).into());
     put("complete", (!misses_exporters(&rules, &a.name)).into());
     put("jetstream_enabled", a.jetstream.enabled.load(Relaxed).into());
-    put("leafnode_connections", 0.into());
+    put("leafnode_connections", a.leafnodes.load(Relaxed).into());
     put("client_connections", a.connections.load(Relaxed).max(0).into());
     put("subscriptions", interest.subs.into());
     if let Some(token) = token {

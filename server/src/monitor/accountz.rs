@@ -71,9 +71,9 @@ pub fn stat(server: &Server, a: &AccountState, live: &Live) -> Value {
         "acc": a.name,
         "name": server.account_tag(&a.name),
         "conns": a.connections.load(Relaxed).max(0),
-        "leafnodes": 0,
+        "leafnodes": a.leafnodes.load(Relaxed),
         // Clients and leafnodes together, in spite of its name.
-        "total_conns": a.connections.load(Relaxed).max(0),
+        "total_conns": a.connections.load(Relaxed).max(0) + a.leafnodes.load(Relaxed),
         "num_subscriptions": a.interest.stats().subs,
         "sent": traffic(&a.sent, out_msgs, out_bytes),
         "received": traffic(&a.received, in_msgs, in_bytes),

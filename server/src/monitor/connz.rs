@@ -237,7 +237,7 @@ fn conn(server: &Server, row: &Row, list: &[Arc<Subscription>], o: &Options, now
         m.insert(k.to_owned(), v);
     };
     put("cid", c.cid.into());
-    put("kind", "Client".into());
+    put("kind", c.kind.into());
     put("type", c.client_type.into());
     put("ip", c.addr.ip().to_string().into());
     put("port", c.addr.port().into());

@@ -17,6 +17,7 @@ pub mod exchange;
 mod exporter;
 pub mod healthz;
 pub mod jsz;
+pub mod leafz;
 pub mod metrics;
 pub mod raftz;
 mod root;
@@ -117,7 +118,7 @@ impl Monitor {
             }
             "/leafz" => {
                 self.count("/leafz");
-                Ok(topology::leafz(&self.server))
+                query.bool("subs").map(|subs| leafz::leafz(&self.server, query.get("acc"), subs))
             }
             "/ipqueuesz" => {
                 query.bool("all").map(|all| process::queues(&self.server, all, query.get("queues")))

@@ -144,11 +144,8 @@ pub fn of_clients(
 pub fn listening(server: &Server, account: &str, filter: &[u8]) -> HashSet<u64> {
     let mut cids = HashSet::new();
     if let Some(account) = server.accounts.get(account) {
-        account.interest.read().for_each(|found| {
-            let sub = found.value;
-            if gust_subject::overlaps(&sub.subject, filter) {
-                cids.extend(sub.client().map(|c| c.cid));
-            }
+        account.interest.read().overlapping(filter, |found| {
+            cids.extend(found.value.client().map(|c| c.cid));
         });
     }
     cids

@@ -1,5 +1,5 @@
-//! `/routez`, `/gatewayz` and `/leafz` (contract/monitoring.md §1.4). A server without
-//! gateways or leafnodes still answers, with empty lists.
+//! `/routez` and `/gatewayz` (contract/monitoring.md §1.4). A server without
+//! gateways still answers, with empty lists.
 
 use super::connz::text;
 use super::text::{go_duration, uptime};
@@ -189,12 +189,5 @@ pub fn gatewayz(server: &Server) -> Value {
     json!({
         "server_id": server.id, "now": rfc3339(clock::now()),
         "outbound_gateways": {}, "inbound_gateways": {},
-    })
-}
-
-/// Leafnodes.
-pub fn leafz(server: &Server) -> Value {
-    json!({
-        "server_id": server.id, "now": rfc3339(clock::now()), "leafnodes": 0, "leafs": [],
     })
 }

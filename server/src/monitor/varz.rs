@@ -30,7 +30,8 @@ pub async fn varz(server: &Server) -> Value {
     put("max_control_line", o.limits.max_control_line.into());
     put("max_payload", o.limits.max_payload.into());
     put("max_pending", o.limits.max_pending.into());
-    ["gateway", "leaf"].into_iter().for_each(|block| put(block, json!({})));
+    put("gateway", json!({}));
+    put("leaf", super::leafz::varz(server));
     put("jetstream", crate::monitor::jsz::varz_block(server).await);
     put("tls_timeout", tls_timeout(&o).into());
     put("write_deadline", o.limits.write_deadline_ns.into());
@@ -43,7 +44,7 @@ pub async fn varz(server: &Server) -> Value {
     put("cpu", server.cpu.percent(&usage, now).into());
     put("connections", server.clients.len().into());
     put("total_connections", s.total_connections.load(Relaxed).into());
-    put("leafnodes", 0.into());
+    put("leafnodes", super::leafz::count(server).into());
     for (name, clients, routes) in [
         ("in_msgs", &s.in_msgs, &s.in_route_msgs),
         ("out_msgs", &s.out_msgs, &s.out_route_msgs),
@@ -139,13 +140,14 @@ fn losses(s: &crate::stats::Stats, m: &mut Map<String, Value>) {
     let mut put = |k: &str, v: Value| {
         m.insert(k.to_owned(), v);
     };
-    let slow = s.slow_consumers.load(Relaxed);
-    put("slow_consumer_stats", json!({"clients": slow, "routes": 0, "gateways": 0, "leafs": 0}));
-    let stale = s.stale_connections.load(Relaxed);
-    put(
-        "stale_connection_stats",
-        json!({"clients": stale, "routes": 0, "gateways": 0, "leafs": 0}),
-    );
+    for (name, all, leafs) in [
+        ("slow_consumer_stats", &s.slow_consumers, &s.slow_leafnodes),
+        ("stale_connection_stats", &s.stale_connections, &s.stale_leafnodes),
+    ] {
+        let leafs = leafs.load(Relaxed);
+        let clients = all.load(Relaxed).saturating_sub(leafs);
+        put(name, json!({"clients": clients, "routes": 0, "gateways": 0, "leafs": leafs}));
+    }
     // Nothing here waits for a turn at the disk: batches queue at the log.
     put(
         "disk_io_wait_stats",

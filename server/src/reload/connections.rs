@@ -9,7 +9,7 @@ use gust_wire::client::ErrText;
 /// Closes as many connections as there are above the limit, chosen at random: no
 /// client is to be hit each time.
 pub fn close_excess(server: &Server, limit: i64) {
-    let mut clients = server.clients.all();
+    let mut clients = server.clients.clients();
     let allowed = usize::try_from(limit).unwrap_or(0);
     let mut closed = 0;
     let rng = Rng::new();

@@ -327,6 +327,7 @@ impl Prepared {
         // Also when no user changed: connections take their limits and times
         // from the options when they look at the rules.
         crate::rules::install(server, rules);
+        server.extensions.get::<crate::leafnode::remote::Remotes>().reloaded.notify_one();
         if plan.changes("max_connections") {
             connections::close_excess(server, max_connections);
         }

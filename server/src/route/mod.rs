@@ -30,6 +30,7 @@ use link::PROBE;
 use parking_lot::{Mutex, MutexGuard};
 use peer::Peer;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Instant;
@@ -240,6 +241,21 @@ impl Routes {
     /// Where clients can go besides this server.
     pub fn client_urls(&self, websocket: bool) -> Vec<String> {
         self.client_urls.load()[usize::from(websocket)].clone()
+    }
+
+    /// Where leafnodes can go besides this server.
+    pub fn leafnode_urls(&self) -> Vec<String> {
+        let url = |peer: &Arc<Peer>| {
+            let about = Some(peer.about()).filter(|a| !a.ldm && !a.leafnode_url.is_empty())?;
+            // Who listens at all its addresses is known by the one that its route has.
+            Some(match about.leafnode_url.parse::<SocketAddr>() {
+                Ok(any) if any.ip().is_unspecified() => {
+                    SocketAddr::new(peer.control.addr.ip().to_canonical(), any.port()).to_string()
+                }
+                _ => about.leafnode_url.clone(),
+            })
+        };
+        self.peers().iter().filter_map(url).collect()
     }
 
     /// Looks again where clients can go. Whether that is somewhere else now.

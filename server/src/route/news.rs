@@ -3,7 +3,8 @@
 
 use crate::client::signal;
 use crate::jetstream::{admission, cluster};
-use crate::reachable::address;
+use crate::leafnode::remote::Remotes;
+use crate::reachable::{address, leafnode_url};
 use crate::server::Server;
 use gust_cluster::frame::{self, Kind};
 use gust_cluster::hello::{About, Gust, PROTOCOLS};
@@ -19,6 +20,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 pub async fn run(server: Arc<Server>) {
     let routes = &server.routes;
     let mut known = String::new();
+    let mut hubs = Vec::new();
     loop {
         routes.changed.notified().await;
         let peers = Peers { about: about(&server), connected: routes.mesh().connected() };
@@ -34,6 +36,11 @@ pub async fn run(server: Arc<Server>) {
             known = name;
             for client in server.clients.all() {
                 client.signal(signal::CLUSTER);
+            }
+        }
+        if std::mem::replace(&mut hubs, routes.leafnode_urls()) != hubs {
+            for leaf in server.clients.all().iter().filter(|client| client.leafnode) {
+                leaf.signal(signal::CLUSTER);
             }
         }
         tokio::time::sleep(PAUSE).await;
@@ -61,6 +68,10 @@ pub fn about(server: &Server) -> About {
         port,
         connect_urls: urls(false),
         ws_connect_urls: urls(true),
+        leafnode_url: leafnode_url(&options, &listening)
+            .filter(|_| !options.leafnodes.no_advertise)
+            .unwrap_or_default(),
+        cut_off: server.extensions.get::<Remotes>().is_cut_off(crate::clock::now()),
         ldm: server.is_lame_duck(),
         gust: Some(Gust {
             proto: PROTOCOLS,

@@ -7,18 +7,20 @@ use crate::clock;
 use crate::deliver::{Message, Origin, used_once};
 use crate::jetstream::api::place;
 use crate::jetstream::shell;
+use crate::leafnode::link::{Exit, FromLeaf, LeafInterest};
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::stats::add;
-use crate::subscription::Subscription;
+use crate::subscription::{Subscription, Target};
 use crate::trace::ingress;
 use bytes::Bytes;
 use gust_cluster::forward::{Call, Forward};
 use gust_cluster::frame::{self, Interest};
 use gust_cluster::msg::Msg;
-use gust_cluster::told::Heard;
-use gust_interest::MatchCache;
+use gust_cluster::told::{Heard, split_leaf_queue};
+use gust_interest::{Announced, MatchCache};
 use gust_node::engine::Input;
+use hashbrown::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -41,7 +43,40 @@ struct Incoming {
     /// What its interest is entered with: the way there. `None` until it is interested.
     way: Option<Arc<Subscription>>,
     heard: Heard,
+    /// What of that is behind its leafnodes, by subject and queue as it names them.
+    leafs: HashMap<Vec<u8>, Arc<Subscription>>,
     cache: MatchCache<Arc<Subscription>>,
+}
+
+impl Incoming {
+    /// Enters what `peer` announced into the account's interest.
+    fn enter<'a>(&mut self, server: &Server, peer: u64, all: impl Iterator<Item = Announced<'a>>) {
+        let Some(to) = self.way.clone() else { return };
+        let mut of_leafs = Vec::new();
+        let own = all.filter(|one| {
+            let of_leaf = split_leaf_queue(one.queue);
+            of_leafs.extend(of_leaf.map(|parts| (*one, parts)));
+            of_leaf.is_none()
+        });
+        let mut change = self.account.hear(peer, own, &to);
+        for (one, (queue, origin)) in of_leafs {
+            let key = [one.subject, b" ", one.queue].concat();
+            if one.weight == 0 {
+                let gone = self.leafs.remove(&key);
+                change -= i64::from(gone.is_some_and(|sub| self.account.unlisten(&sub)));
+            } else if let Some(sub) = self.leafs.get(&key) {
+                self.account.reweigh(sub, one.weight);
+            } else if let Some(way) = to.way() {
+                let exit = Exit::Peer(way.clone(), String::from_utf8_lossy(origin).into());
+                let target = Target::Leaf(LeafInterest::new(exit, one.weight));
+                let sub = Subscription::new(one.subject, server.next_sub_id(), target);
+                let sub = Arc::new(Subscription { queue: queue.into(), ..sub });
+                change += i64::from(self.account.listen(&sub));
+                self.leafs.insert(key, sub);
+            }
+        }
+        server.stats.subscriptions.fetch_add(change, Relaxed);
+    }
 }
 
 /// The way of an account to a peer that is up. A new one is told all there is first.
@@ -73,6 +108,7 @@ impl Traffic {
         let account = shard.server.accounts.get_or_make(name);
         self.accounts.push(Incoming {
             way: None,
+            leafs: HashMap::new(),
             heard: Heard::new(shard.rng.next()),
             cache: MatchCache::new(MATCH_CACHE_BYTES, shard.rng.next()),
             account,
@@ -95,7 +131,6 @@ impl Traffic {
             let id = server.next_sub_id();
             of.way = Some(Arc::new(Subscription::to_server(id, way)));
         }
-        let value = of.way.as_ref()?;
         let permissions = server.routes.permissions.load();
         let may =
             |subject: &[u8]| permissions.as_ref().is_none_or(|p| p.can_subscribe(subject, b""));
@@ -105,12 +140,10 @@ impl Traffic {
             add(&shard.stats.control, 1);
             of.heard.note(&one);
         });
-        let list = &of.account.interest;
-        let mut change = list.announce(self.peer.number, entries(), value);
+        of.enter(server, self.peer.number, entries());
         for piece in of.heard.phase(interest.phase).pieces(AT_ONCE) {
-            change += list.announce(self.peer.number, piece, value);
+            of.enter(server, self.peer.number, piece);
         }
-        server.stats.subscriptions.fetch_add(change, Relaxed);
         // Push consumers here may deliver to clients there.
         entries().for_each(|one| server.interest_changed_anywhere(&of.account, one.subject));
         self.link.heard.fetch_add((of.heard.len() as u64).wrapping_sub(before), Relaxed);
@@ -138,7 +171,9 @@ impl Traffic {
             [] => None,
             _ => ingress::of_peer(shard, &of.account, &msg, self.link.rid, name),
         };
+        let leaf = FromLeaf { origin: msg.leaf, ..FromLeaf::default() };
         let message = Message {
+            leaf: (!msg.leaf.is_empty()).then_some(&leaf),
             to: msg.to,
             owner,
             trace: trace.as_ref(),
@@ -193,10 +228,8 @@ impl Traffic {
     /// The peer is gone, with all its interest.
     pub async fn forget(&mut self, server: &Server) {
         for of in &mut self.accounts {
-            let Some(value) = &of.way else { continue };
             for piece in of.heard.forget().pieces(AT_ONCE) {
-                let change = of.account.interest.announce(self.peer.number, piece, value);
-                server.stats.subscriptions.fetch_add(change, Relaxed);
+                of.enter(server, self.peer.number, piece);
                 tokio::task::yield_now().await;
             }
         }

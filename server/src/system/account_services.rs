@@ -5,7 +5,7 @@ use super::conns;
 use super::reply::Answer;
 use super::request::{self, flag, text};
 use crate::account::AccountState;
-use crate::monitor::{account_detail, accountz, connz, jsz, subsz, topology};
+use crate::monitor::{account_detail, accountz, connz, jsz, leafz, subsz};
 use crate::server::Server;
 use serde_json::Value;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub async fn answer(server: &Arc<Server>, account: &str, name: &str, o: &Value) 
                 subsz::Options { subs: true, account: account.to_owned(), ..request::subsz(o) };
             subsz::subsz(server, &options).into()
         }
-        "LEAFZ" => Answer::Data(topology::leafz(server)),
+        "LEAFZ" => Answer::Data(leafz::leafz(server, account, flag(o, "subscriptions"))),
         "JSZ" => {
             let options =
                 jsz::Options { account: account.to_owned(), ..jsz::Options::from_json(o) };

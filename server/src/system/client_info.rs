@@ -27,7 +27,7 @@ pub fn client_info(server: &Server, client: &Client) -> ClientInfo {
         },
         name_tag: server.account_tag(&acc),
         acc,
-        kind: "Client".to_owned(),
+        kind: client.kind_name().to_owned(),
         client_type: client.client_type().to_owned(),
         client_id: f.mqtt_client.into(),
         ..ClientInfo::default()

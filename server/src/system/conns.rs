@@ -71,7 +71,7 @@ pub async fn run(shard: Rc<Shard>) {
         if tokio::time::Instant::now() >= next {
             next = tokio::time::Instant::now() + EVERY;
             let due = shard.server.accounts.all().into_iter().filter(|a| {
-                a.connections.load(Relaxed) > 0
+                a.is_active()
                     && !is_global(&shard.server, a)
                     && heard(&shard.server, a)
                     && !accounts.iter().any(|changed| Arc::ptr_eq(changed, a))

@@ -9,7 +9,7 @@ use crate::account::AccountState;
 use crate::client::Client;
 use crate::deliver::{Delivered, Message, Origin, OwnedMessage, Receiver, is_request};
 use crate::exchange::crossing;
-use crate::monitor::{accountz, connz, healthz, jsz, raftz, subsz, topology, varz};
+use crate::monitor::{accountz, connz, healthz, jsz, leafz, raftz, subsz, topology, varz};
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
@@ -329,7 +329,11 @@ async fn of_server(server: &Arc<Server>, name: &str, o: &Value) -> Option<Answer
         "ACCOUNTZ" => accountz::accountz(server, text(o, "account")).into(),
         "ROUTEZ" => Answer::Data(topology::routez(server, topology::Subs::from_json(o))),
         "GATEWAYZ" => Answer::Data(topology::gatewayz(server)),
-        "LEAFZ" => Answer::Data(topology::leafz(server)),
+        "LEAFZ" => Answer::Data(leafz::leafz(
+            server,
+            text(o, "account"),
+            request::flag(o, "subscriptions"),
+        )),
         // Tools look for the leader of a cluster's streams by this.
         "JSZ" if request::flag(o, "leader_only") && !jsz::leads(server) => {
             return None;

@@ -1,6 +1,6 @@
 //! Whether a published message is traced.
 
-use super::event::{CLIENT, Happened, ROUTE, Request};
+use super::event::{CLIENT, Happened, LEAFNODE, ROUTE, Request};
 use super::record::Trace;
 use super::{DEST, DISABLED, Destination, Encoding, HOP, ONLY, ORIGIN, untold};
 use crate::account::AccountState;
@@ -115,7 +115,7 @@ impl Session {
         only: bool,
     ) -> Arc<Trace> {
         let came = Happened::Ingress {
-            kind: CLIENT,
+            kind: if self.client.leafnode { LEAFNODE } else { CLIENT },
             cid: self.client.cid,
             name: self.client.facts.lock().name.clone(),
             acc: account.name.clone(),

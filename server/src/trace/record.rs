@@ -1,7 +1,7 @@
 //! What is written down of one message while it is on its way. Whoever may add
 //! something keeps it open; with the last of them the report leaves.
 
-use super::event::{Event, Happened, ROUTE, is_zero};
+use super::event::{Event, Happened, is_zero};
 use crate::clock::{self, rfc3339};
 use gust_jetstream::effect::Traced;
 use parking_lot::Mutex;
@@ -73,10 +73,12 @@ impl Trace {
     }
 
     /// It goes to another server; the value of its header [`HOP`](super::HOP) there.
-    pub fn sent(&self, rid: u64, server: &str) -> String {
-        let hop = (self.hops.fetch_add(1, Relaxed) + 1).to_string();
+    /// `came_as` is that value here.
+    pub fn sent(&self, kind: u8, rid: u64, server: &str, came_as: Option<&[u8]>) -> String {
+        let before = came_as.map(|hop| String::from_utf8_lossy(hop) + ".").unwrap_or_default();
+        let hop = format!("{before}{}", self.hops.fetch_add(1, Relaxed) + 1);
         self.add(Happened::Egress {
-            kind: ROUTE,
+            kind,
             cid: rid,
             name: server.to_owned(),
             acc: String::new(),

@@ -12,6 +12,7 @@ mod delivery;
 mod doctor;
 mod faults;
 mod leaders;
+mod leafnodes;
 mod members;
 mod membership;
 mod mqtt;

@@ -133,6 +133,7 @@ async fn what_a_server_sent_before_it_went_arrives() {
         is_request: false,
         schedules_elsewhere: false,
         gated: <_>::default(),
+        leaf: b"",
         to: b"last.words",
         subject: b"last.words",
         reply: b"",

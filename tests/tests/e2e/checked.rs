@@ -65,12 +65,13 @@ fn files_of_tls_are_read_by_every_check() {
     }
 }
 
-/// Clusters and leafnodes that are not let in are no detail of the log.
+/// Clusters that are not let in are no detail of the log.
 #[tokio::test]
 async fn links_that_are_missing_are_told_everywhere() {
-    for (name, block) in
-        [("gateway", "gateway { name: A, port: 7222 }"), ("leafnodes", "leafnodes { port: 7422 }")]
-    {
+    for (name, block) in [
+        ("gateway", "gateway { name: A, port: 7222 }"),
+        ("gateway", "gateway { name: A, listen: \"127.0.0.1:7222\" }"),
+    ] {
         let text = format!("server_name: s\njetstream: enabled\n{block}\n");
         let told = format!("{name} is configured, but this version");
         let server = configured(&text);

@@ -35,10 +35,12 @@ const SAMPLES: [(&str, &[&str], &[&str]); 12] = [
     ("proxy.conf", &[ADMIN], &[USER, NOBODY]),
 ];
 
-const ELSEWHERE: [&str; 12] = [
+const ELSEWHERE: [&str; 14] = [
     "cluster.conf",
     "console.conf",
     "full.conf",
+    "leafnodes-edge.conf",
+    "leafnodes-hub.conf",
     "mqtt.conf",
     "operator.conf",
     "operator-memory.conf",

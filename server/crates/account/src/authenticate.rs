@@ -21,7 +21,9 @@ impl AccountSet {
         };
         let login = Login { via_trusted_proxy: proxy.is_some(), ..*login };
         let decided = self.decide(&login);
-        let mut decision = if let Some(callout) = &self.callout {
+        let mut decision = if let Some(own) = self.decide_leafnode(&login) {
+            own.unwrap_or_else(|reason| self.refuse_slowly(reason, &login))
+        } else if let Some(callout) = &self.callout {
             self.delegate(callout, decided, &login)
         } else if let Some(trust) = &self.trust {
             self.delegate_token(trust, decided, &login)
@@ -188,7 +190,7 @@ pub(crate) fn admit(user: &User, login: &Login<'_>) -> Result<(), RefusalReason>
     Ok(())
 }
 
-fn by_password(
+pub(crate) fn by_password(
     configured: &str,
     candidate: &str,
     then: Identity,

@@ -17,6 +17,7 @@ pub mod explain;
 #[cfg(test)]
 mod explain_test;
 pub mod jwt;
+mod leafnode;
 pub mod login;
 pub mod managed;
 pub mod nkey;

@@ -23,6 +23,11 @@ pub enum ConnectionKind {
 }
 
 impl ConnectionKind {
+    /// Whether it is another server.
+    pub fn is_leafnode(self) -> bool {
+        matches!(self, ConnectionKind::Leafnode | ConnectionKind::LeafnodeWs)
+    }
+
     /// The name used in `allowed_connection_types`.
     pub fn name(self) -> &'static str {
         match self {

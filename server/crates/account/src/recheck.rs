@@ -139,7 +139,8 @@ impl AccountSet {
         if let Some(user) = who.user.as_deref().filter(|user| gone(user)) {
             return Err(CloseWith::silently(format!("user {:?} was removed", user.name)));
         }
-        match self.decide(&known(who, kind, now)) {
+        let login = known(who, kind, now);
+        match self.decide_leafnode(&login).unwrap_or_else(|| self.decide(&login)) {
             Ok(AuthDecision::Accept(identity)) if identity.account.name == who.account.name => {
                 Ok(identity)
             }

@@ -5,6 +5,7 @@ use crate::callout::Callout;
 use crate::decision::Secret;
 use crate::dn::DistinguishedName;
 use crate::exchange::{Exchange, ExchangeError, Party};
+use crate::leafnode::LeafGate;
 use crate::login::ConnectionKind;
 use crate::managed::Managed;
 use crate::operator::{Trust, TrustError};
@@ -42,6 +43,7 @@ pub struct AccountSet {
     /// `websocket` and `mqtt` may have their own.
     websocket: Option<Gate>,
     mqtt: Option<Gate>,
+    pub(crate) leafnodes: LeafGate,
     pub(crate) proxy_required: bool,
     /// Some listener takes user names from certificates.
     pub(crate) certificates_map: bool,
@@ -214,6 +216,7 @@ impl AccountSet {
             gate,
             websocket,
             mqtt: mqtt_gate,
+            leafnodes: LeafGate(options.leafnodes.authorization.clone()),
             proxy_required: auth.proxy_required,
             certificates_map,
             exchange: Arc::new(exchange),
@@ -368,7 +371,22 @@ fn accounts(options: &Options) -> Result<BTreeMap<Arc<str>, Arc<Account>>, Accou
             accounts.insert(name.into(), Arc::new(account(&written, system, only_global)?));
         }
     }
+    for (name, domain) in options.default_js_domain.iter().filter(|(_, d)| !d.is_empty()) {
+        if let Some(account) = accounts.get_mut(name.as_str()) {
+            lead_to_domain(&mut Arc::make_mut(account).mappings, domain);
+        }
+    }
     Ok(accounts)
+}
+
+/// `default_js_domain`: clients that name no domain use this one.
+fn lead_to_domain(mappings: &mut Mappings, domain: &str) {
+    for (source, rest) in [("$JS.API.>", ">"), ("$KV.>", "$KV.>"), ("$OBJ.>", "$OBJ.>")] {
+        let subject = format!("$JS.{domain}.API.{rest}").into_bytes();
+        // The name of the domain was checked with the options.
+        let _ =
+            mappings.add(source.as_bytes(), &[Destination { subject, weight: 100, cluster: None }]);
+    }
 }
 
 fn account(

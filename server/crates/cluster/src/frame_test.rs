@@ -32,6 +32,7 @@ fn msg<'a>(payload: &'a [u8], headers: &'a [u8]) -> Msg<'a> {
         is_request: true,
         schedules_elsewhere: false,
         gated: <_>::default(),
+        leaf: b"",
         to: b"a.b",
         subject: b"a.b",
         reply: b"r",
@@ -109,7 +110,8 @@ proptest! {
         let gated = crate::msg::Gated { stream, consumer };
         let flags =
             Msg { plain, is_request, schedules_elsewhere, gated, ..msg(&payload, b"NATS/1.0") };
-        let sent = Msg { to, subject, reply, ..flags };
+        let leaf: &[u8] = if plain { b"edge" } else { b"" };
+        let sent = Msg { to, subject, reply, leaf, ..flags };
         let queues: Vec<&[u8]> = queues.iter().map(|q| q.as_bytes()).collect();
         let bytes = written(&sent, &queues);
         for cut in 0..bytes.len() {

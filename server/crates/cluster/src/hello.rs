@@ -42,6 +42,12 @@ pub struct About {
     /// The same for WebSocket.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub ws_connect_urls: Vec<String>,
+    /// Where leafnodes reach it, `host:port`; empty: it does not say.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub leafnode_url: String,
+    /// It has lost a hub, and is to lead no stream while others have theirs.
+    #[serde(skip_serializing_if = "is_false")]
+    pub cut_off: bool,
     /// It is about to go: clients are not sent there any more.
     #[serde(skip_serializing_if = "is_false")]
     pub ldm: bool,
@@ -205,8 +211,8 @@ pub enum Refusal {
     /// A nats-server.
     #[error(
         "{theirs:?} is a nats-server and {ours:?} is not: they form no common cluster, and messages \
-         between them are lost; replace all servers of a cluster at once, or keep two clusters until \
-         this version has leafnodes"
+         between them are lost; replace all servers of a cluster at once, or keep two clusters and \
+         join them by leafnodes"
     )]
     NatsServer {
         /// Name of this server.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! account u32 · flags u8 · queues u16 · to len u16 · subject len u16 · reply len u16 ·
-//! headers len u32 · queues × (len u16 · name) · to · subject · reply · headers · payload
+//! headers len u32 · queues × (len u16 · name) · to · subject · reply ·
+//! with flag 32 (len u16 · leaf) · headers · payload
 //! ```
 //!
 //! An empty `to` is the subject. The receiver serves one member of each queue that is
@@ -20,6 +21,8 @@ const SCHEDULES_ELSEWHERE: u8 = 4;
 /// See [`Gated`].
 const GATED_PUBLISH: u8 = 8;
 const GATED_CONSUMER: u8 = 16;
+/// It came from a leafnode.
+const FROM_LEAF: u8 = 32;
 
 /// Who does not get a message because its first server sends it to them by itself, once their
 /// leader has changed.
@@ -44,6 +47,8 @@ pub struct Msg<'a> {
     pub schedules_elsewhere: bool,
     /// See [`Gated`].
     pub gated: Gated,
+    /// The cluster behind the leafnode it came from, or empty: it does not go back there.
+    pub leaf: &'a [u8],
     /// Subject that leads to the receivers.
     pub to: &'a [u8],
     /// Subject they see.
@@ -66,7 +71,7 @@ pub struct Queues<'a> {
 impl Msg<'_> {
     /// Whether its names have lengths that can be written.
     pub fn fits(&self) -> bool {
-        [self.to, self.subject, self.reply].iter().all(|name| name.len() <= MAX_NAME)
+        [self.to, self.subject, self.reply, self.leaf].iter().all(|name| name.len() <= MAX_NAME)
     }
 
     /// Appends the frame up to headers and payload, which have to follow. It must
@@ -81,6 +86,7 @@ impl Msg<'_> {
                 (self.schedules_elsewhere, SCHEDULES_ELSEWHERE),
                 (self.gated.stream, GATED_PUBLISH),
                 (self.gated.consumer, GATED_CONSUMER),
+                (!self.leaf.is_empty(), FROM_LEAF),
             ];
             out.push(flags.iter().filter(|(on, _)| *on).map(|(_, flag)| flag).sum());
             out.extend_from_slice(&(queues.clone().count() as u16).to_le_bytes());
@@ -94,6 +100,10 @@ impl Msg<'_> {
             }
             for name in [to, self.subject, self.reply] {
                 out.extend_from_slice(name);
+            }
+            if !self.leaf.is_empty() {
+                put_len(out, self.leaf);
+                out.extend_from_slice(self.leaf);
             }
         });
     }
@@ -111,7 +121,9 @@ impl<'a> Msg<'a> {
             r.bytes(len)?;
         }
         let (to, subject, reply) = (r.bytes(to)?, r.bytes(subject)?, r.bytes(reply)?);
+        let leaf = if flags & FROM_LEAF == 0 { 0 } else { r.u16()? };
         let msg = Msg {
+            leaf: r.bytes(leaf)?,
             account,
             plain: flags & PLAIN != 0,
             is_request: flags & NO_REQUEST == 0,

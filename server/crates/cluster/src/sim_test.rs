@@ -403,6 +403,7 @@ impl Receivers<To> for Way<'_> {
             is_request: true,
             schedules_elsewhere: false,
             gated: <_>::default(),
+            leaf: b"",
             to: b"a.b",
             subject: b"a.b",
             reply: b"",

@@ -100,12 +100,24 @@ impl Place {
     }
 }
 
+/// What stands for the queue of interest behind a leafnode: the queue, which may be empty, a blank
+/// and the cluster there. So it is counted and told apart from the cluster's own.
+pub fn leaf_queue(queue: &[u8], origin: &str) -> Vec<u8> {
+    [queue, b" ", origin.as_bytes()].concat()
+}
+
+/// Queue and origin, if [`leaf_queue`] made this.
+pub fn split_leaf_queue(queue: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut parts = queue.splitn(2, |b| *b == b' ');
+    parts.next().zip(parts.next())
+}
+
 fn weight(count: i64, queue: &[u8]) -> u32 {
     let most = if queue.is_empty() { 1 } else { i64::from(u32::MAX) };
     count.clamp(0, most) as u32
 }
 
-/// A subject and a queue, with a blank between them, which neither can have.
+/// A subject and a queue, with a blank between them, which no subject has.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Key(Box<[u8]>);
 

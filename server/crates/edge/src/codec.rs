@@ -170,6 +170,11 @@ impl Codec {
         self.framing = Some(framing);
     }
 
+    /// Takes the framing away, to put another one around it.
+    pub fn take_framing(&mut self) -> Option<Box<dyn Framing>> {
+        self.framing.take()
+    }
+
     /// Whether there is a framing.
     pub fn is_framed(&self) -> bool {
         self.framing.is_some()

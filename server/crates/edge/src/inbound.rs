@@ -67,6 +67,11 @@ impl Inbound {
         self.codec = Some(codec);
     }
 
+    /// What decodes, if anything does.
+    pub fn codec(&self) -> Option<Arc<Mutex<Codec>>> {
+        self.codec.clone()
+    }
+
     /// Gives decrypted bytes back that belong to what comes next (the bytes
     /// behind an HTTP upgrade).
     pub fn unread(&mut self, bytes: &[u8]) {

@@ -65,6 +65,12 @@ pub enum CloseReason {
     RouteRemoved,
     /// The server says it is in another cluster.
     ClusterNameConflict,
+    /// The same leafnode has another connection.
+    DuplicateLeafnode,
+    /// A leafnode is older than `min_version`.
+    MinimumVersionRequired,
+    /// A leafnode is in a cluster with the name of this one.
+    ClusterNamesIdentical,
 }
 
 impl fmt::Display for CloseReason {
@@ -100,6 +106,9 @@ impl fmt::Display for CloseReason {
             Self::DuplicateRoute => "Duplicate Route",
             Self::RouteRemoved => "Route Removed",
             Self::ClusterNameConflict => "Cluster Name Conflict",
+            Self::DuplicateLeafnode => "Duplicate Remote LeafNode Connection",
+            Self::MinimumVersionRequired => "Minimum Version Required",
+            Self::ClusterNamesIdentical => "Cluster Names Identical",
         })
     }
 }

@@ -109,7 +109,9 @@ impl Steward {
         let (now, span) =
             (survey.at, server.options.load().jetstream.balance_after_ns.unwrap_or(BALANCE));
         let leads = |replica: u64| {
-            let peer = cluster.peer(replica).filter(|p| !p.is_silent() && !p.about().ldm)?;
+            let peer = cluster
+                .peer(replica)
+                .filter(|p| !p.is_silent() && !p.about().ldm && !p.about().cut_off)?;
             let heard = peer.status()?;
             let is_well = !heard.status.faults.keys().any(|kind| kind.starts_with("disk_"));
             (is_well && !js.assets.read(|r| r.is_out(replica)))

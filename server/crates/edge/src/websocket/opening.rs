@@ -41,7 +41,7 @@ pub enum UpgradeError {
     /// Its request was refused, and it was told why.
     #[error("{0}")]
     Refused(#[from] Refusal),
-    /// It is no client.
+    /// It is a leafnode, and the server has no port for those.
     #[error("Not configured to accept leaf node connections")]
     Leafnode,
 }
@@ -63,10 +63,11 @@ impl WebsocketOpening {
         facts
     }
 
-    /// The HTTP exchange. `headers` are added to the answer.
+    /// The HTTP exchange. `headers` are added to the answer; `leafnodes` are let in too.
     pub async fn upgrade<'a>(
         &mut self,
         policy: &Policy,
+        leafnodes: bool,
         headers: impl Iterator<Item = (&'a str, &'a str)>,
     ) -> Result<Upgrade, UpgradeError> {
         let mut request = BytesMut::new();
@@ -86,7 +87,7 @@ impl WebsocketOpening {
         };
         put_accept(&mut answer, &upgrade, headers);
         self.send(&answer).await?;
-        if upgrade.service == Service::Leafnode {
+        if upgrade.service == Service::Leafnode && !leafnodes {
             self.say_goodbye(CloseReason::ProtocolViolation).await;
             return Err(UpgradeError::Leafnode);
         }

@@ -5,9 +5,9 @@ use super::limits::{DEFAULT_MAX_ACK_PENDING, SOURCE_HEARTBEAT};
 use super::names::short_hash;
 use super::{AckPolicy, ConsumerConfig, Metadata, RetentionPolicy, StreamSource};
 
-/// Metadata keys of a mirror's and of a source's consumer: account, stream.
-const MIRROR: [&str; 2] = ["_nats.mirror.acc", "_nats.mirror.stream"];
-const SOURCE: [&str; 2] = ["_nats.src.acc", "_nats.src.stream"];
+/// Metadata keys of a mirror's and of a source's consumer: account, stream, domain.
+const MIRROR: [&str; 3] = ["_nats.mirror.acc", "_nats.mirror.stream", "_nats.mirror.domain"];
+const SOURCE: [&str; 3] = ["_nats.src.acc", "_nats.src.stream", "_nats.src.domain"];
 
 /// A stream that reads another one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,6 +16,8 @@ pub struct Taker {
     pub account: String,
     /// Its name.
     pub stream: String,
+    /// Its JetStream domain, or empty.
+    pub domain: String,
     /// Whether it is a mirror.
     pub mirror: bool,
 }
@@ -26,10 +28,13 @@ impl Taker {
         if !config.sourcing {
             return None;
         }
-        [(MIRROR, true), (SOURCE, false)].into_iter().find_map(|([account, stream], mirror)| {
-            let get = |key| config.metadata.get(key).map(str::to_owned);
-            Some(Taker { account: get(account)?, stream: get(stream)?, mirror })
-        })
+        [(MIRROR, true), (SOURCE, false)].into_iter().find_map(
+            |([account, stream, domain], mirror)| {
+                let get = |key| config.metadata.get(key).map(str::to_owned);
+                let domain = get(domain).unwrap_or_default();
+                Some(Taker { account: get(account)?, stream: get(stream)?, domain, mirror })
+            },
+        )
     }
 
     /// Name of the consumer to ask `origin` for: the same at every start, so that it
@@ -38,17 +43,30 @@ impl Taker {
         let head = if self.mirror { "JS_MIRROR_" } else { "JS_SRC_" };
         let (seq, time) = (origin.opt_start_seq, origin.opt_start_time.unwrap_or_default());
         let what = format!("{} {seq} {time}", origin.index_name());
-        let hash = short_hash(&format!("{} {} {what}", self.account, self.stream));
+        // Many leafs have streams of the same name.
+        let domain = if origin.is_in_other_domain() { &self.domain } else { "" };
+        let hash = short_hash(&format!("{} {} {what}{domain}", self.account, self.stream));
         format!("{head}{hash}")
     }
 
     /// What is to stand in the consumer's metadata.
     pub fn metadata(&self) -> Metadata {
-        let [account, stream] = if self.mirror { MIRROR } else { SOURCE };
+        let [account, stream, domain] = if self.mirror { MIRROR } else { SOURCE };
         let mut all = Metadata::default();
         all.insert(account, &self.account);
         all.insert(stream, &self.stream);
+        if !self.domain.is_empty() {
+            all.insert(domain, &self.domain);
+        }
         all
+    }
+}
+
+impl StreamSource {
+    /// Whether it is asked as `$JS.<domain>.API`, which leads over leafnodes.
+    pub fn is_in_other_domain(&self) -> bool {
+        let api = self.external.as_ref().map_or("", |e| e.api.trim_end_matches('.'));
+        gust_subject::matches(api.as_bytes(), b"$JS.*.API")
     }
 }
 
@@ -94,7 +112,8 @@ mod tests {
     #[test]
     fn only_where_acks_remove_messages_is_it_a_durable() {
         for mirror in [true, false] {
-            let taker = Taker { account: "A".into(), stream: "T".into(), mirror };
+            let taker =
+                Taker { account: "A".into(), stream: "T".into(), domain: "D".into(), mirror };
             let name = taker.consumer(&StreamSource { name: "O".into(), ..Default::default() });
             let asked = ConsumerConfig {
                 name: name.clone(),

@@ -37,6 +37,9 @@ const FIRST_ANSWER: Nanos = SECOND;
 /// first ones are short.
 const FIRST_RETRY: Nanos = 100 * MILLISECOND;
 const LAST_RETRY: Nanos = 10 * SECOND;
+/// How often an origin in another domain is looked for. A leafnode that lost its connection is
+/// away for longer, so that no loss goes unnoticed.
+const LOOK: Nanos = 400 * MILLISECOND;
 /// Requests in vain before the log tells of it.
 const SILENT_FAILS: u32 = 5;
 /// Least time between two complaints in the log.
@@ -79,6 +82,10 @@ pub(super) struct Origin {
     /// Where its consumer delivers to.
     deliver: Bytes,
     fails: u32,
+    /// When to look whether its domain can be reached; never if it is in this one.
+    look_at: Nanos,
+    /// It is on a nats-server before 2.14, which refuses `sourcing` as unknown.
+    is_old: bool,
     /// When anything was last heard of it; 0 = never.
     heard: Nanos,
     /// Last sequence taken over from the origin.
@@ -122,11 +129,13 @@ impl Origin {
         Origin {
             index: conf.index_name(),
             transforms: conf.subject_transforms.iter().filter_map(compile).collect(),
+            look_at: if conf.is_in_other_domain() { now } else { Nanos::MAX },
             conf,
             taker,
             phase: Phase::Waiting(now),
             deliver: Bytes::new(),
             fails: 0,
+            is_old: false,
             heard: 0,
             seq,
             identity,
@@ -162,7 +171,7 @@ impl Origin {
     /// When [`Origin::on_timer`] has something to do, or what is held is to be tried
     /// again.
     pub fn deadline(&self) -> Nanos {
-        let at = self.phase_ends();
+        let at = self.phase_ends().min(self.look_at);
         if self.held.is_empty() { at } else { at.min(self.retry_at) }
     }
 
@@ -184,6 +193,9 @@ impl Origin {
             self.stop(cx);
             self.phase = Phase::Waiting(cx.now);
         }
+        if self.look_at <= cx.now {
+            self.look(cx);
+        }
         if self.phase_ends() > cx.now {
             return;
         }
@@ -195,6 +207,37 @@ impl Origin {
                 }
                 self.restart(cx);
             }
+        }
+    }
+
+    /// Asks nothing while no connection leads to its domain, and at once when one does again:
+    /// pauses that have grown meanwhile would keep it waiting.
+    fn look(&mut self, cx: &mut Cx<'_>) {
+        self.look_at = cx.now + LOOK;
+        let is_paused = self.phase == Phase::Waiting(Nanos::MAX);
+        if is_paused || cx.interest.has(self.request_subject().as_bytes()) {
+            return;
+        }
+        let api = self.api();
+        let why = format!("nobody serves {api}: see the domain's name and its leafnode connection");
+        let e = ApiError { description: why.into(), ..error::cluster_not_avail() };
+        self.fail(e, self.error.is_some(), cx);
+        self.stop(cx);
+        // It may come back in another version.
+        (self.is_old, self.fails, self.phase) = (false, 0, Phase::Waiting(self.look_at));
+    }
+
+    fn api(&self) -> &str {
+        let api = self.conf.external.as_ref().map(|e| e.api.as_str()).unwrap_or_default();
+        if api.is_empty() { "$JS.API" } else { api.trim_end_matches('.') }
+    }
+
+    /// Where it asks for its consumer.
+    fn request_subject(&self) -> String {
+        let (api, origin) = (self.api(), &self.conf.name);
+        match &self.conf.consumer {
+            Some(c) => format!("{api}.CONSUMER.RESET.{origin}.{}", c.name),
+            None => format!("{api}.CONSUMER.CREATE.{origin}"),
         }
     }
 
@@ -221,24 +264,18 @@ impl Origin {
         let (data, answer) = (*ids - 1, *ids);
         let reply = Bytes::from(format!("_INBOX.{}", random_token(mix(cx.random, *ids + 1))));
         cx.fx.push(Effect::Subscribe { id: answer, subject: reply.clone() });
-        let api = self.conf.external.as_ref().map(|e| e.api.as_str()).unwrap_or_default();
-        let api = if api.is_empty() { "$JS.API" } else { api.trim_end_matches('.') };
-        let origin = &self.conf.name;
-        let (deliver, to, payload) = match &self.conf.consumer {
+        let (deliver, payload) = match &self.conf.consumer {
             // A prepared durable goes back to what it has no ack for.
-            Some(c) => {
-                let to = format!("{api}.CONSUMER.RESET.{origin}.{}", c.name);
-                (c.deliver_subject.clone(), to, Bytes::new())
-            }
+            Some(c) => (c.deliver_subject.clone(), Bytes::new()),
             None => {
                 let deliver = self.deliver_subject(random_token(mix(cx.random, *ids)));
                 let request = CreateConsumerRequest {
-                    stream_name: origin.clone(),
+                    stream_name: self.conf.name.clone(),
                     config: self.consumer(deliver.clone()),
                     action: ConsumerAction::CreateOrUpdate,
                     pedantic: false,
                 };
-                (deliver, format!("{api}.CONSUMER.CREATE.{origin}"), json::to_bytes(&request))
+                (deliver, json::to_bytes(&request))
             }
         };
         self.deliver = deliver.into();
@@ -250,7 +287,7 @@ impl Origin {
             (false, id) => headers::add(b"", headers::name::IDENTITY, id.as_bytes()),
         };
         cx.fx.push(Effect::Request(Outgoing {
-            to: to.into(),
+            to: self.request_subject().into(),
             subject: Bytes::new(),
             reply,
             headers,
@@ -289,6 +326,9 @@ impl Origin {
             metadata: self.taker.metadata(),
             ..ConsumerConfig::default()
         };
+        if self.is_old {
+            (c.name, c.sourcing) = (String::new(), false);
+        }
         if self.last() > 0 {
             (c.deliver_policy, c.opt_start_seq) = (DeliverPolicy::ByStartSequence, self.last() + 1);
         } else if self.conf.opt_start_seq > 0 {
@@ -337,9 +377,11 @@ impl Origin {
         }
     }
 
-    /// Messages of the origin that are not stored here.
+    /// Messages of the origin that are not stored here. While another domain cannot tell, that is
+    /// at least 1: nobody is to take the copy for complete.
     pub fn lag(&self) -> u64 {
-        self.lag + self.held.len() as u64
+        let tells = matches!(self.phase, Phase::Running { answer: None, .. });
+        (self.lag + self.held.len() as u64).max((!tells && self.conf.is_in_other_domain()).into())
     }
 
     /// Whether messages wait to be stored.
@@ -412,6 +454,7 @@ impl Origin {
             Ok(CreateAnswer { error: Some(e), .. }) => e,
             Err(e) => e.into(),
         };
+        self.is_old |= e.is(error::code::INVALID_JSON);
         if e.is(error::code::CONSUMER_STREAM_IDENTITY_MISMATCH) {
             self.begin_anew();
         }

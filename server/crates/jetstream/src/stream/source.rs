@@ -184,7 +184,7 @@ impl Stream {
                 None => self.progress.get(&index).cloned().unwrap_or_default(),
             };
             let (account, stream) = (self.identity.account.clone(), config.name.clone());
-            let taker = Taker { account, stream, mirror };
+            let taker = Taker { account, stream, domain: self.identity.domain.clone(), mirror };
             lead.origins.push(Origin::new(conf.clone(), taker, from, cx.now));
         }
         for mut gone in old {

@@ -89,7 +89,7 @@ fn client_info(
         id: applicant.cid,
         user: question.user.clone(),
         name: connect.name.clone(),
-        kind: "Client".to_owned(),
+        kind: if applicant.kind.is_leafnode() { "Leafnode" } else { "Client" }.to_owned(),
         client_type: match applicant.kind {
             ConnectionKind::Websocket => "websocket".to_owned(),
             ConnectionKind::Mqtt | ConnectionKind::MqttWs => "mqtt".to_owned(),

@@ -1,0 +1,45 @@
+//! Connections that log in, are watched and end as clients do, and speak another protocol.
+
+use super::session::{Session, Stop};
+use bytes::{Bytes, BytesMut};
+use gust_edge::reason::CloseReason;
+
+/// What a [`Session`] asks in the place of the client protocol.
+pub trait Protocol {
+    /// As [`Session::process`]. It is also called at the start and after a login that took time,
+    /// then perhaps without bytes.
+    fn process(&mut self, session: &mut Session, chunk: &Bytes) -> (usize, Option<Stop>);
+
+    /// The session has dealt with these [signals](super::signal). An error closes it.
+    fn signalled(&mut self, session: &mut Session, bits: u8) -> Result<(), CloseReason>;
+
+    /// The connection ends. The session removes its subscriptions afterwards.
+    fn ended(&mut self, session: &Session, reason: CloseReason);
+}
+
+impl Session {
+    /// Serves the connection with `protocol` until it ends; `received` was read before.
+    pub fn speak(mut self, protocol: Box<dyn Protocol>, received: BytesMut) {
+        self.other = Some(protocol);
+        tokio::task::spawn_local(async move {
+            let reason = match self.consume(received.freeze()).await {
+                Ok(_) => self.run().await,
+                Err(reason) => reason,
+            };
+            self.with_other(|other, session| other.ended(session, reason));
+            Box::pin(self.end(reason)).await;
+        });
+    }
+
+    /// Calls the other protocol, if there is one.
+    #[inline]
+    pub(super) fn with_other<T>(
+        &mut self,
+        call: impl FnOnce(&mut dyn Protocol, &mut Session) -> T,
+    ) -> Option<T> {
+        let mut other = self.other.take()?;
+        let result = call(&mut *other, self);
+        self.other = Some(other);
+        Some(result)
+    }
+}

@@ -1,0 +1,117 @@
+//! JetStream from one domain to another.
+
+use super::{hub, leafs, reload, remotes};
+use crate::world::{Cluster, DEADLINE, connect, free_ports, server, within};
+use async_nats::Client;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
+
+/// Asks until the answer is no error and `fits`.
+async fn ask(client: &Client, subject: &str, body: Value, fits: impl Fn(&Value) -> bool) -> Value {
+    let end = Instant::now() + DEADLINE * 2;
+    let body = if body.is_null() { String::new() } else { body.to_string() };
+    loop {
+        let answer = client.request(subject.to_owned(), body.clone().into()).await;
+        let answer = answer.map(|m| serde_json::from_slice::<Value>(&m.payload).unwrap());
+        match answer {
+            Ok(answer) if answer["error"].is_null() && fits(&answer) => return answer,
+            other => assert!(Instant::now() < end, "{subject}: {other:?}"),
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+async fn create(client: &Client, domain: &str, config: Value) {
+    let subject = format!("$JS.{domain}.API.STREAM.CREATE.{}", config["name"].as_str().unwrap());
+    ask(client, &subject, config, |_| true).await;
+}
+
+async fn stream(client: &Client, fits: impl Fn(&Value) -> bool) -> Value {
+    ask(client, "$JS.API.STREAM.INFO.S", Value::Null, fits).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_at_the_edge_does_once_what_the_hub_asks_also_with_one_link_left() {
+    let (hub, port) = hub("", "");
+    let config = |ports: &[u16]| format!("jetstream {{ domain: edge }}\n{}", remotes(ports, ""));
+    let mut edge = Cluster::start(3, &config(&[port]));
+    leafs(&hub, 3);
+    let (above, below) = (connect(&hub.url).await, edge.client(0).await);
+    // Who hears everything makes the hub send everything to that server.
+    let _all = below.subscribe("$JS.edge.>").await.unwrap();
+    create(&below, "edge", json!({ "name": "S" })).await;
+    let request = json!({ "stream_name": "S", "config": { "inactive_threshold": 1_i64 << 40 } });
+    let leader = stream(&below, |_| true).await["cluster"]["leader"].clone();
+    ask(&above, "$JS.edge.API.INFO", Value::Null, |_| true).await;
+    for _ in 0..5 {
+        let create = above.request("$JS.edge.API.CONSUMER.CREATE.S", request.to_string().into());
+        within(create).await.unwrap();
+    }
+    let other = usize::from(leader == "n1");
+    for n in (0..3).filter(|n| *n != other) {
+        reload(&mut edge.servers[n], &config(&[]));
+    }
+    leafs(&hub, 1);
+    let info = ask(&above, "$JS.edge.API.STREAM.INFO.S", Value::Null, |_| true).await;
+    assert_eq!(info["state"]["consumer_count"], 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mirror_that_is_cut_off_says_so_and_its_messages_are_kept_for_it() {
+    let (hub, port) = hub("", "jetstream { domain: hub }");
+    let config =
+        |domain, more| format!("jetstream {{ domain: {domain} }}\n{}", remotes(&[port], more));
+    let mut edges = ["one", "other"].map(|domain| server(&[], &config(domain, "")));
+    let above = connect(&hub.url).await;
+    let (one, other) = (connect(&edges[0].url).await, connect(&edges[1].url).await);
+    create(&above, "hub", json!({ "name": "S", "subjects": ["s"], "retention": "interest" })).await;
+    for domain in ["one", "other"] {
+        let origin = json!({ "name": "S", "external": { "api": "$JS.hub.API" } });
+        create(&above, domain, json!({ "name": "S", "mirror": origin })).await;
+    }
+    for client in [&one, &other] {
+        stream(client, |info| info["mirror"]["lag"] == 0).await;
+    }
+    reload(&mut edges[0], &config("one", "disabled: true"));
+    let cut = stream(&one, |info| info["mirror"]["error"].to_string().contains("leafnode")).await;
+    assert_eq!(cut["mirror"]["lag"], 1);
+    for _ in 0..10 {
+        within(above.request("s", "".into())).await.unwrap();
+    }
+    stream(&other, |info| info["state"]["messages"] == 10).await;
+    // This consumer ends when the durable of a mirror that is gone would have ended.
+    let clock =
+        json!({ "name": "T", "ack_policy": "explicit", "inactive_threshold": 4_000_000_000_i64 });
+    let request = json!({ "stream_name": "S", "config": clock });
+    ask(&above, "$JS.API.CONSUMER.CREATE.S.T", request, |_| true).await;
+    let is_over = |names: &Value| !names["consumers"].to_string().contains("\"T\"");
+    ask(&above, "$JS.API.CONSUMER.NAMES.S", Value::Null, is_over).await;
+    reload(&mut edges[0], &config("one", ""));
+    let info = stream(&one, |info| info["state"]["messages"] == 10).await;
+    assert!(info["mirror"]["lag"] == 0 && info["mirror"]["error"].is_null(), "{info}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_has_lost_the_hub_lets_another_one_lead() {
+    let ((mut hub, port), nowhere) = (hub("", ""), free_ports(1)[0]);
+    let config = |port| {
+        format!(
+            "jetstream {{ domain: edge }}\n{}",
+            remotes(&[port], "jetstream_cluster_migrate: true")
+        )
+    };
+    let mut edge = Cluster::start(3, &config(port));
+    leafs(&hub, 3);
+    let (above, below) = (connect(&hub.url).await, edge.client(0).await);
+    create(&below, "edge", json!({ "name": "S", "subjects": ["s"], "num_replicas": 3 })).await;
+    let info = stream(&below, |info| info["cluster"]["leader"].is_string()).await;
+    let other = usize::from(info["cluster"]["leader"] == "n1");
+    for n in (0..3).filter(|n| *n != other) {
+        reload(&mut edge.servers[n], &config(nowhere));
+    }
+    stream(&below, |info| info["cluster"]["leader"] == format!("n{}", other + 1)).await;
+    ask(&above, "s", Value::Null, |ack| ack["stream"] == "S").await;
+    hub.kill().unwrap();
+    leafs(&edge.servers[other], 0);
+    ask(&below, "s", Value::Null, |ack| ack["stream"] == "S").await;
+}
