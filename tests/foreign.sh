@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Foreign clients and the reference server against this workspace's `gust`.
 #
-#   tests/foreign.sh [SUITE…]        suites: cli cluster operator reload tls py node websocket mqtt backup import crash differential
+#   tests/foreign.sh [SUITE…]        suites: cli cluster operator reload tls py node websocket mqtt backup import crash leafnodes differential
 #
 # GUST_BINARY   the server to test (default: the debug build, whose assertions are on)
 # GUST_PREVIOUS an earlier build; adds the suite upgrade
@@ -80,6 +80,14 @@ suite_import() {
     nats_cli && references import && python3 tests/foreign/stores.py
 }
 suite_upgrade() { python3 tests/foreign/upgrade.py; }
+suite_leafnodes() {
+    have openssl || { missing leafnodes "openssl is not installed"; return 1; }
+    nats_cli && references leafnodes && python3 tests/foreign/leafnodes/run.py || return 1
+    have ip || distribution iproute2
+    unshare -rn ip rule add dport 1 blackhole 2>/dev/null ||
+        { say "skip leafnodes/partition: no network namespace with rules can be made"; return 0; }
+    python3 tests/foreign/leafnodes/partition.py
+}
 suite_crash() { python3 tests/foreign/crash.py; }
 suite_differential() { references differential && python3 tests/differential/run.py; }
 suite_py() {
@@ -125,7 +133,7 @@ suite_websocket() {
 }
 
 suites=("$@")
-[ ${#suites[@]} -gt 0 ] || suites=(cli cluster operator reload tls py node websocket mqtt backup import crash differential ${GUST_PREVIOUS:+upgrade})
+[ ${#suites[@]} -gt 0 ] || suites=(cli cluster operator reload tls py node websocket mqtt backup import crash leafnodes differential ${GUST_PREVIOUS:+upgrade})
 have python3 || { missing all "python3 is not installed"; suites=(); }
 status=0
 server || { suites=(); status=1; }

@@ -86,6 +86,11 @@ seeds() {
   printf '\0\202\6PING\r\n\1\3abc\0\0\200\1d' | seed websocket_frames 2
   printf '{"server_id":"B","server_name":"n2","cluster":"C1","port":6222,"connect_urls":["h:4222"],"session":1,"channel":{"pool":2},"gust":{"proto":[1,1],"pool_size":3,"accounts":["$SYS"],"compression":"accept"}}' |
     seed route_handshake 1
+  printf '%s\r\n' 'INFO {"client_id":1,"leafnode_urls":["[::1]:2"],"domain":"d","compression":"s2_auto","import":{"allow":["a.* q"]},"export":{"deny":["b"]}}' \
+    'LS+ a.> q 2' 'HMSG a.b + $JS.ACK.s.c.1.1.1.1.1@x q 1 2' hi 'CONNECT {"version":"2.12.0","cluster":"e","deny_pub":["a.>"]}' \
+    'LS- a' 'LMSG b | q 0' '' "-ERR 'x'" | seed leafnode 1
+  printf 'HTTP/1.1 101 x\r\nNats-No-Masking: true\r\n\r\n' | seed leafnode 2
+  printf '\377\6\0\0S2sTwO\0\10\0\0\0\0\0\0\2\4hi' | seed leafnode 3
   printf '{"verbose":false,"lang":"go"}' | seed route_handshake 2
   # interest in a.* with a queue; a message to it; a list of servers
   printf '\11\1\0\0\0\0\1\0\0\0\2\0\0\0\3\0\1\0a.*q' | seed route_frames 1

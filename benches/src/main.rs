@@ -8,6 +8,7 @@ mod core;
 mod disk;
 mod instructions;
 mod jetstream;
+mod leafnodes;
 mod measure;
 mod peers;
 mod replicas;

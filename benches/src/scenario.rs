@@ -5,7 +5,7 @@ use crate::measure::Sample;
 use crate::peers::Peer;
 use crate::server::Mode;
 use crate::server::Setup;
-use crate::{cli, cluster, core, jetstream, peers, replicas, security};
+use crate::{cli, cluster, core, jetstream, leafnodes, peers, replicas, security};
 use anyhow::Result;
 use std::path::Path;
 
@@ -57,6 +57,10 @@ scenarios! {
     "cluster-queue" false "3 servers, 3 publishers, 9 members of one queue group, 128 B" => |p, m, s| cluster::fan(3, 9, "q", s.of(1_500_000)).run(p, m);
     "cluster-request-1" false "3 servers, requester and responder at different ones, one request in flight" => |p, m, s| core::request(p, m, &Setup::cluster(3), None, 1, s.of(40_000));
     "cluster-join" false "2 servers with 100,000 subscriptions, from the start of a third until it delivers to them" => |p, m, s| cluster::join(p, m, s.of(100_000));
+    "leaf-1-1" false "publisher at a hub, subscriber at its leaf, 128 B" => |p, m, s| leafnodes::fan("", s.of(2_000_000)).run(p, m);
+    "leaf-queue" false "the same, the subscriber in a queue group" => |p, m, s| leafnodes::fan("q", s.of(2_000_000)).run(p, m);
+    "leaf-request-1" false "requester and responder on both sides of a leafnode, one request in flight" => |p, m, s| core::request(p, m, &leafnodes::pair(), None, 1, s.of(40_000));
+    "leaf-1000" false "1,000 leafs join a hub at once: memory per leaf, and a client's round trips meanwhile" => |p, m, s| leafnodes::crowd(p, m, s.of(1_000));
     "idle-0" false "memory of a server without JetStream and connections" => |p, m, _| core::idle(p, m, &Setup::default(), 0);
     "idle-js" false "the same with JetStream" => |p, m, _| core::idle(p, m, &Setup::jetstream(), 0);
     "idle-5000" false "memory of 5,000 idle connections" => |p, m, s| core::idle(p, m, &Setup::default(), s.of(5_000));

@@ -65,6 +65,8 @@ pub struct Setup {
     pub first: &'static [u8],
     /// Further servers that are one cluster with it.
     pub others: usize,
+    /// They are its leafs instead.
+    pub leafs: bool,
     /// A command that runs the server, such as a profiler.
     pub under: &'static [&'static str],
 }
@@ -170,7 +172,13 @@ impl Server {
         let config = self.dir.join("server.conf");
         let mut text = format!("listen: 127.0.0.1:{port}\nmax_connections: 100000\n");
         text.push_str(&self.setup.config);
-        if self.setup.others > 0 {
+        if self.setup.leafs {
+            let hub = format!("127.0.0.1:{}", self.routes[0]);
+            text.push_str(&match self.number {
+                0 => format!("leafnodes {{ listen: {hub} }}\n"),
+                _ => format!("leafnodes {{ remotes: [{{ url: \"nats://{hub}\" }}] }}\n"),
+            });
+        } else if self.setup.others > 0 {
             let routes: Vec<_> =
                 self.routes.iter().map(|p| format!("nats://127.0.0.1:{p}")).collect();
             text.push_str(&format!(
@@ -279,7 +287,8 @@ pub fn base() -> PathBuf {
     std::env::var_os("GUST_BENCH_DIR").map_or_else(|| "target/bench".into(), PathBuf::from)
 }
 
-fn free_port() -> Result<u16> {
+/// A port that nobody listens on now.
+pub fn free_port() -> Result<u16> {
     Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 

@@ -7,8 +7,8 @@ use gust_cluster::group::{Messages, Seats};
 use gust_cluster::hello::{About, Connect, Info};
 use gust_cluster::mesh::{Mesh, Peers, Rules};
 use gust_cluster::msg::Msg;
-use gust_cluster::told::Heard;
 use gust_cluster::status::Status;
+use gust_cluster::told::Heard;
 use gust_cluster::view::{MOST_PAGES, Piece, View, ViewEnd, ViewId};
 use gust_interest::{Announced, Sublist};
 use std::collections::BTreeSet;
@@ -147,7 +147,8 @@ pub fn route_interest(data: &[u8]) {
             queue: QUEUES[at / SUBJECTS.len() % QUEUES.len()],
             weight: u32::from(weight >> 2),
         };
-        let phase = [Phase::Change, Phase::Begin, Phase::End, Phase::Change][usize::from(weight & 3)];
+        let phase =
+            [Phase::Change, Phase::Begin, Phase::End, Phase::Change][usize::from(weight & 3)];
         // In this order a server processes a frame.
         heard.note(&one);
         list.announce(*server, &one, server);

@@ -8,6 +8,7 @@
 mod cluster;
 mod disk;
 mod identity;
+mod leafnode;
 mod login;
 mod mqtt;
 mod stream;
@@ -18,6 +19,7 @@ mod wire;
 pub use cluster::{route_frames, route_handshake, route_interest};
 pub use disk::{block_file, index_checkpoint, record_frames, wal_open};
 pub use identity::{certificate, jwt, nkey};
+pub use leafnode::leafnode;
 pub use login::{callout_answer, login};
 pub use mqtt::mqtt_packets;
 pub use stream::{consumer_delta, snapshot_v1, snapshot_v2, stream_log};

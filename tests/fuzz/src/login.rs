@@ -55,7 +55,8 @@ pub fn login(data: &[u8]) {
             AuthDecision::Refuse(refusal) => {
                 let shown = refusal.reason.to_string();
                 // Names are shown, and may happen to hold the password.
-                let named = [&connect.user, &connect.nkey].iter().any(|n| n.contains(&connect.pass));
+                let named =
+                    [&connect.user, &connect.nkey].iter().any(|n| n.contains(&connect.pass));
                 assert!(named || connect.pass.len() < 30 || !shown.contains(&connect.pass));
             }
             _ => {}

@@ -1,12 +1,12 @@
 //! Languages: configuration files and JSON documents.
 
 use gust_config::{LoadError, load_text};
-use gust_jetstream::api::request::{MsgGetRequest, PurgeRequest};
 use gust_jetstream::api::Endpoint;
-use gust_jetstream::consumer::AckSubject;
+use gust_jetstream::api::request::{MsgGetRequest, PurgeRequest};
 use gust_jetstream::config::{
     ConsumerConfig, CreateConsumerRequest, StreamConfig, StreamConfigRequest,
 };
+use gust_jetstream::consumer::AckSubject;
 use gust_jetstream::json::{self, JsonRead, Strictness};
 use gust_wire::connect::Connect;
 
