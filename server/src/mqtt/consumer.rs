@@ -96,9 +96,15 @@ impl Connection<'_> {
         Ok(info["state"]["last_seq"].as_u64().unwrap_or(0))
     }
 
-    /// Has all that is not acknowledged delivered again, in order.
+    /// Has all that is not acknowledged delivered again, in order. Nobody listens meanwhile, so
+    /// what comes afterwards is from behind the reset.
     pub async fn reset_consumer(&mut self) -> Result<(), StoreError> {
+        self.mailbox.leave_groups();
         self.consumer_api("RESET", &Value::Null).await?;
+        self.mailbox.discard(MESSAGES.prefix);
+        if let Some(Consumer { config, .. }) = self.consumer.take() {
+            self.listen_to_consumer(config);
+        }
         self.window.was_reset();
         Ok(())
     }
@@ -129,10 +135,10 @@ impl Connection<'_> {
             let Some(m) = self.mailbox.pop() else { return };
             if !m.subject.starts_with(b"$MQTT.conn.") {
                 self.take_delivery(m);
-            } else if let Some(seq) = last_number(&m.subject) {
+            } else if let Some(ticket) = last_number(&m.subject) {
                 // A status says that the ack did not get there.
                 if m.headers.is_empty() {
-                    self.window.confirmed(seq);
+                    self.window.confirmed(ticket);
                 }
             } else if m.subject.ends_with(LEAVE.as_bytes()) && m.reply.starts_with(b"$MQTT.JSA.") {
                 self.successors.push(m.reply);
@@ -173,8 +179,8 @@ impl Connection<'_> {
             match self.window.poll(room, granted) {
                 None => break,
                 Some(Effect::Release(id)) => self.send(&encode::ack(Ack::Pubrel, id)),
-                Some(Effect::Ack(seq, to)) => {
-                    self.store.tell(&to, inbox(&self.store.id, seq).as_bytes(), b"", b"");
+                Some(Effect::Ack(ticket, to)) => {
+                    self.store.tell(&to, inbox(&self.store.id, ticket).as_bytes(), b"", b"");
                 }
                 Some(Effect::Publish { message, id, again }) => {
                     let Delivery { subject, payload, qos, .. } = &message;

@@ -46,6 +46,20 @@ impl Mailbox {
         self.subs.push(sub);
     }
 
+    /// Ends the subscriptions of queue groups.
+    pub fn leave_groups(&mut self) {
+        for sub in self.subs.extract_if(.., |sub| !sub.queue.is_empty()) {
+            self.shard.server.unsubscribe(&self.shard, &self.account, &sub);
+        }
+    }
+
+    /// Drops the waiting messages whose subjects begin with `prefix`.
+    pub fn discard(&self, prefix: &str) {
+        let (messages, bytes) = &mut *self.queue.messages.lock();
+        messages.retain(|m| !m.subject.starts_with(prefix.as_bytes()));
+        *bytes = messages.iter().map(size).sum();
+    }
+
     /// The oldest message.
     pub fn pop(&self) -> Option<OwnedMessage> {
         let (messages, bytes) = &mut *self.queue.messages.lock();

@@ -1,7 +1,7 @@
 //! MQTT: what only a client shows that stops halfway, and what Gust promises beyond nats-server.
 //! `tests/foreign/mqtt/run.py` has real clients, TLS and WebSocket.
 
-use crate::common::{api, configured, connect, doc, login, next, state, sync, until};
+use crate::common::{api, configured, connect, doc, login, next, state, sync, text, until};
 use crate::reload::reload;
 use crate::tokens::{account, memory, user_token};
 use gust_tests::mqtt::*;
@@ -144,6 +144,28 @@ async fn a_session_takes_only_its_own_backlog_along() {
     assert_eq!(state(&client, "$MQTT_msgs").await["messages"], 4800);
     Device::connect(&server, Connect { id: "some", ..Connect::default() }).unwrap();
     assert_eq!(state(&client, "$MQTT_msgs").await["messages"], 3600);
+}
+
+#[tokio::test]
+async fn deliveries_that_are_lost_on_their_way_come_again_in_order() {
+    let server = start("", "");
+    let (mut reader, mut writer) = (Device::clean(&server), Device::clean(&server));
+    reader.subscribe("a", 1);
+    let client = connect(&server).await;
+    // It stays unacknowledged, so the test can tell where the consumer began again.
+    writer.publish(QOS1, "a", "first");
+    let id = reader.expect(QOS1, "a", "first");
+    // A second member of the consumer's group takes one away.
+    let mut thief = client.queue_subscribe("$MQTT.sub.*", "mqtt".into()).await.unwrap();
+    thief.unsubscribe_after(1).await.unwrap();
+    sync(&client).await;
+    (0..64).for_each(|n| writer.publish(QOS1, "a", &n.to_string()));
+    let lost: usize = text(&next(&mut thief).await.payload).parse().unwrap();
+    (0..lost).for_each(|n| _ = reader.expect(QOS1, "a", &n.to_string()));
+    assert_eq!(reader.expect(QOS1 | DUP, "a", "first"), id);
+    for n in 0..64 {
+        reader.expect(if n < lost { QOS1 | DUP } else { QOS1 }, "a", &n.to_string());
+    }
 }
 
 #[test]

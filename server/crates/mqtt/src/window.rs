@@ -47,7 +47,7 @@ pub enum Effect {
     },
     /// Send PUBREL with this identifier.
     Release(u16),
-    /// Acknowledge this sequence at that subject, and tell when it is [`Window::confirmed`].
+    /// Acknowledge at that subject, and give this ticket to [`Window::confirmed`] when that is stored.
     Ack(u64, Bytes),
 }
 
@@ -69,7 +69,10 @@ pub struct Window {
     ack_from: u64,
     /// Number of the consumer's last delivery.
     position: u64,
-    order: Order,
+    /// A delivery was lost. Those behind it would overtake it, and are dropped.
+    gap: bool,
+    /// Counts resets, each of which undoes the acks above the floor. Tickets end with it.
+    resets: u8,
     /// An earlier connection may have sent messages up to this sequence.
     sent_before: u64,
     /// The highest sequence that was delivered.
@@ -95,16 +98,6 @@ enum State {
     Confirmed,
 }
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Order {
-    #[default]
-    Kept,
-    /// A delivery was lost. Those behind it would overtake it, and are dropped.
-    Gap,
-    /// The consumer begins again; what it sent before may still come.
-    Reset,
-}
-
 impl Window {
     /// Goes on with a session whose consumer has its acks up to sequence `floor`, and whose
     /// delivery number `position` was sequence `sent`.
@@ -125,12 +118,10 @@ impl Window {
     pub fn delivered(&mut self, position: u64, message: Delivery) {
         let is_full = self.entries.len() >= MAX_ENTRIES || self.waiting_bytes >= MAX_WAITING;
         if is_full || position > self.position.saturating_add(1) {
-            if self.order == Order::Kept {
-                self.order = Order::Gap;
-            }
+            self.gap = true;
             return;
         }
-        (self.position, self.order) = (position, Order::Kept);
+        (self.position, self.gap) = (position, false);
         self.newest = self.newest.max(message.seq);
         self.ack_from = self.ack_from.min(message.seq);
         let new = || Entry { state: State::Unsent, reply: Bytes::new(), is_waiting: false };
@@ -170,9 +161,10 @@ impl Window {
         }
     }
 
-    /// The consumer has stored the ack of `seq`.
-    pub fn confirmed(&mut self, seq: u64) {
-        if let Some(entry) = self.entries.get_mut(&seq).filter(|e| e.state == State::Done) {
+    /// The consumer has stored the ack with this ticket.
+    pub fn confirmed(&mut self, ticket: u64) {
+        let entry = self.entries.get_mut(&(ticket >> 8)).filter(|_| ticket as u8 == self.resets);
+        if let Some(entry) = entry.filter(|e| e.state == State::Done) {
             entry.state = State::Confirmed;
         }
     }
@@ -237,7 +229,7 @@ impl Window {
             }
             self.ack_from = seq.checked_add(1)?;
             if entry.state == State::Done && !entry.reply.is_empty() {
-                return Some(Effect::Ack(seq, entry.reply.clone()));
+                return Some(Effect::Ack((seq << 8) | u64::from(self.resets), entry.reply.clone()));
             }
         }
         None
@@ -260,25 +252,27 @@ impl Window {
 
     /// Whether the consumer has to go back to its ack floor now.
     pub fn has_gap(&self) -> bool {
-        self.order == Order::Gap && self.is_drained()
+        self.gap && self.is_drained()
     }
 
-    /// The consumer went back to its ack floor, and counts its deliveries anew.
+    /// The consumer went back to its ack floor, and counts its deliveries anew. None from before
+    /// may be given to [`Window::delivered`] any more: its number would pass for a new one.
     pub fn was_reset(&mut self) {
-        (self.position, self.order) = (0, Order::Reset);
+        (self.position, self.gap) = (0, false);
+        (self.resets, self.ack_from) = (self.resets.wrapping_add(1), 0);
+        for entry in self.entries.values_mut().filter(|e| e.state == State::Confirmed) {
+            entry.state = State::Done;
+        }
     }
 
     /// Whether anything is under way, for which [`Window::retry`] is due now and then.
     pub fn is_busy(&self) -> bool {
-        !self.entries.is_empty() || self.order != Order::Kept
+        !self.entries.is_empty()
     }
 
     /// Takes what was not answered by the consumer for lost.
     pub fn retry(&mut self) {
         self.ack_from = 0;
-        if self.order == Order::Reset {
-            self.order = Order::Kept;
-        }
     }
 
     /// Whether [`Window::retain`] has an identifier to give.

@@ -3,6 +3,7 @@
 use crate::window::{Delivery, Effect, Window};
 use crate::{Ack, Qos};
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use std::collections::{BTreeSet, VecDeque};
 
 enum FromConsumer {
@@ -40,6 +41,7 @@ impl World {
             self.passed = self.stream.partition_point(|seq| seq < first);
         }
         self.position = 0;
+        self.from_consumer.retain(|m| matches!(m, FromConsumer::Confirmed(_)));
         self.window.was_reset();
     }
 
@@ -49,7 +51,7 @@ impl World {
         }
         while let Some(effect) = self.window.poll(true, |_| Some(Qos::ExactlyOnce)) {
             match effect {
-                Effect::Ack(seq, _) => self.to_consumer.push_back(seq),
+                Effect::Ack(ticket, _) => self.to_consumer.push_back(ticket),
                 other => self.to_client.push_back(other),
             }
         }
@@ -76,7 +78,7 @@ impl World {
             }
             1 => match self.from_consumer.pop_front()? {
                 FromConsumer::Message(n, seq) => self.window.delivered(n, message(seq)),
-                FromConsumer::Confirmed(seq) => self.window.confirmed(seq),
+                FromConsumer::Confirmed(ticket) => self.window.confirmed(ticket),
             },
             2 => self.turn(),
             3 => match self.to_client.pop_front()? {
@@ -92,10 +94,11 @@ impl World {
             },
             4 => self.from_client.pop_front().map(|(ack, id)| self.window.answered(ack, id))?,
             5 => {
-                let seq = self.to_consumer.pop_front()?;
+                let ticket = self.to_consumer.pop_front()?;
+                let seq = ticket >> 8;
                 if self.stream[..self.passed].contains(&seq) {
                     self.pending.remove(&seq);
-                    self.from_consumer.push_back(FromConsumer::Confirmed(seq));
+                    self.from_consumer.push_back(FromConsumer::Confirmed(ticket));
                 }
             }
             6 => {
@@ -116,6 +119,9 @@ fn message(seq: u64) -> Delivery {
 }
 
 proptest! {
+    // `PROPTEST_CASES=100000` goes on from there.
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
     #[test]
     fn each_message_arrives_once_and_in_order(
         steps in prop::collection::vec(prop_oneof![20 => 0u8..6, 1 => 6u8..10], 0..800),
@@ -126,9 +132,11 @@ proptest! {
         for step in steps {
             w.step(step);
         }
+        // Only a later message shows that one which an earlier connection acked will not come.
+        w.stream.push(9 * apart);
         for _ in 0..6 {
             w.step(6);
-            for step in (0..6).cycle().take(1200) {
+            for step in (0..6).cycle().take(600) {
                 w.step(step);
             }
         }
@@ -143,7 +151,28 @@ fn what_nobody_wants_is_acknowledged_unsent() {
     let mut window = Window::default();
     window.delivered(1, message(5));
     assert_eq!(window.poll(false, |_| None), None);
-    assert_eq!(window.poll(true, |_| None), Some(Effect::Ack(5, "ack".into())));
+    assert_eq!(window.poll(true, |_| None), Some(Effect::Ack(5 << 8, "ack".into())));
+}
+
+#[test]
+fn a_reset_undoes_acks_whenever_they_are_confirmed() {
+    for late in [false, true] {
+        let mut window = Window::default();
+        let ack = |window: &mut Window, seq| {
+            window.delivered(seq, message(seq));
+            let Some(Effect::Ack(ticket, _)) = window.poll(true, |_| None) else { panic!() };
+            ticket
+        };
+        let (_lost, second) = (ack(&mut window, 1), ack(&mut window, 2));
+        window.confirmed(if late { 0 } else { second });
+        window.was_reset();
+        window.confirmed(if late { second } else { 0 });
+        let first = ack(&mut window, 1);
+        window.confirmed(first);
+        window.take_released();
+        window.delivered(2, message(2));
+        assert!(!window.can_send());
+    }
 }
 
 #[test]
