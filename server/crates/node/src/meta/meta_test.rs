@@ -406,3 +406,21 @@ fn a_server_whose_name_is_lost_stays_in_its_cluster() {
     let why = Node::open(&stores, false).err().expect("it is not alone");
     assert!(why.contains("routes"), "{why}");
 }
+
+/// After a rescue, or while the last of the others are being removed.
+#[test]
+fn the_first_founder_keeps_its_registry_when_it_alone_votes() {
+    let stores = stores();
+    let state = wal::Replica {
+        id: FOUNDER,
+        term: 1,
+        voters: vec![FOUNDER],
+        learners: vec![2, 3],
+        ..<_>::default()
+    };
+    let replica = WalRecord::Replica { group: META_GROUP, state: Box::new(state) };
+    log(&stores, &[replica, entry(1, &AssetChange::Created(record()))]);
+    found(&stores, Cluster { id: [5; 16], members: vec![ME, [7; 16], [9; 16]] });
+    let node = Node::open(&stores, true).unwrap();
+    assert_eq!((node.assets.replica(), node.assets.index()), (FOUNDER, 1));
+}

@@ -245,7 +245,7 @@ impl Recovering {
         if (council.is_alone() && council.changed.is_none()) || is_accepted {
             // What it has is committed, with holes too: nobody else has a say, or the operator has
             // decided. The group need not be made of the entries that the damage left.
-            let members = council.restored.members.take().filter(|_| !council.was_alone());
+            let members = council.restored.members.clone().filter(|_| !council.was_alone());
             council.restored = Restored {
                 commit: index,
                 members: members.map(|(_, members)| (index, members)),
