@@ -92,6 +92,7 @@ async fn servers_are_removed_down_to_one_and_no_message_goes_with_them() {
     let (user, system) = (site.user.clone(), site.system.clone());
     for n in 0..4 {
         filled(&user, &format!("S{n}"), json!({})).await;
+        filled(&user, &format!("M{n}"), json!({ "storage": "memory" })).await;
     }
     filled(&user, "R", json!({ "num_replicas": 3 })).await;
     let mut removed = within(system.subscribe("$JS.EVENT.ADVISORY.SERVER.REMOVED")).await.unwrap();
@@ -109,6 +110,9 @@ async fn servers_are_removed_down_to_one_and_no_message_goes_with_them() {
         assert_eq!(get(gone, "/jsz")["disabled"], true);
         assert!(gone.get("/healthz").unwrap().1.contains("it was removed"));
         gone.kill().unwrap();
+    }
+    for n in 0..4 {
+        settles(&user, &format!("M{n}"), 1, |on| on == ["n1"]).await;
     }
     let last = api(&system, "SERVER.REMOVE", json!({ "peer": "n1" })).await;
     assert_eq!(last["error"]["err_code"], 10003, "{last}");

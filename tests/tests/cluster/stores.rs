@@ -96,6 +96,12 @@ async fn swapped_stores_go_on_and_a_copied_one_is_named() {
     assert_eq!(store(&user, "S.x", "3").await, 3);
     third.launch().unwrap();
     finds(first, "store_copied", "n3", "");
+    until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
+    let all = get(third, "/doctorz")["findings"].clone();
+    assert!(
+        all.as_array().unwrap().iter().all(|f| f["kind"] != "store_copied" || f["server"] == "n3"),
+        "{all}"
+    );
     assert_eq!(store(&user, "S.x", "4").await, 4);
 }
 

@@ -25,9 +25,6 @@ impl Fleet {
     /// The servers that a stream should have, if others than it is to have now. What they get
     /// counts for the next stream.
     pub fn replace(&mut self, asset: &Asset) -> Option<Vec<u64>> {
-        if !asset.is_shared() && asset.config.storage == StorageType::Memory {
-            return None;
-        }
         let (now, wanted) = (asset.servers(), asset.config.num_replicas.max(1) as usize);
         let stays = |s: &u64| !self.out.contains(s) && !self.avoided.contains(s);
         let mut servers: Vec<u64> = now.iter().copied().filter(stays).collect();

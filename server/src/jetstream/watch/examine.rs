@@ -40,13 +40,30 @@ pub(super) fn process(server: &Server, barred: Option<Finding>) -> Vec<Finding> 
     let board = board.filter(|(cause, _)| barred.is_none() || *cause != Cause::JetStreamOff);
     let mut all: Vec<_> = board.filter_map(|(cause, why)| of_board(server, cause, why)).collect();
     all.extend(barred);
+    let is_own = |name: &String| {
+        server.jetstream.look().as_ref().is_some_and(|js| {
+            js.assets.servers().iter().any(|s| s.name == *name && s.replica == js.assets.replica())
+        })
+    };
     if let Some((first, second, at)) = &*server.routes.twins.lock()
         && at.elapsed() < RETRY
+        && (*first != server.name || is_own(first))
     {
         let why = format!("it has the same store as {first}: one of them is a copy");
         all.push(admission::refusal(Fault::StoreCopied, second, why));
     }
     all
+}
+
+/// Says so if this server runs on a copy: the one whose name the store bears runs too.
+pub(super) fn own_copy(server: &Server) -> Option<Finding> {
+    let (first, second, _) =
+        server.routes.twins.lock().clone().filter(|t| t.2.elapsed() < RETRY)?;
+    let assets = server.jetstream.get()?.assets.clone();
+    let owner = assets.servers().into_iter().find(|s| s.replica == assets.replica())?.name;
+    let why = format!("its store is a copy of that of {owner}, which runs");
+    (first == server.name && second == owner)
+        .then(|| admission::refusal(Fault::StoreCopied, &first, why))
 }
 
 fn of_board(server: &Server, cause: Cause, reason: Reason) -> Option<Finding> {

@@ -98,6 +98,9 @@ struct Watch {
 
 impl Watch {
     fn look(&mut self, server: &Arc<Server>) {
+        if let Some(why) = examine::own_copy(server) {
+            server.extensions.get::<Barred>().0.lock().get_or_insert(why);
+        }
         let barred = server.extensions.get::<Barred>().0.lock().clone();
         if let Some(why) = &barred {
             withdraw(server, why);
