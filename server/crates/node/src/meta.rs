@@ -20,7 +20,6 @@ use crate::placement::Placement;
 use crate::store::{self, Stores};
 use crate::unused::Unused;
 use bytes::Bytes;
-use gust_jetstream::config::StorageType;
 use gust_jetstream::registry::{FOUNDER, Logged, Registry};
 use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{
@@ -35,6 +34,7 @@ use std::sync::Arc;
 mod members;
 mod offer;
 mod reports;
+mod restored;
 mod snapshot;
 
 pub use snapshot::SnapshotJob;
@@ -466,38 +466,6 @@ impl Meta {
         }
         let unused = self.as_unused(io, asset);
         io.out.push(Output::Give(asset.group, Input::Begin(unused, told)));
-    }
-
-    /// Serves a stream whose restore here turns out to be recorded. Waits for the disk.
-    fn serve_restored<A: Account>(&self, io: &mut Io<'_, A>, asset: &Asset) {
-        let (group, record, disk) = (asset.group, asset.record(), &*self.stores.disk);
-        if asset.config.storage == StorageType::Memory {
-            let empty = Input::Begin(self.as_unused(io, asset), Box::new(|| {}));
-            return io.out.push(Output::Give(group, empty));
-        }
-        let account = io.around.account(&asset.account);
-        let opened = match store::is_there(disk, &record, &asset.config) {
-            true => self.stores.open(&record, &asset.config),
-            false => Err("its files are missing; delete it and restore it again".to_owned()),
-        };
-        let member = opened.and_then(|opened| match opened.notes.into_iter().next() {
-            None => self.assets.found(asset.clone(), opened.stream, account),
-            Some(damage) => Err(damage),
-        });
-        match member {
-            Ok(member) => {
-                store::restored(disk, group);
-                io.out.push(Output::Give(group, Input::Add(Box::new(member))));
-            }
-            Err(why) => {
-                tracing::error!(
-                    "JetStream stream '{} > {}': {why}",
-                    asset.account,
-                    asset.config.name
-                );
-                self.assets.decide(|r| r.set_aside(group, why));
-            }
-        }
     }
 
     fn as_unused<A: Account>(&self, io: &Io<'_, A>, asset: &Asset) -> Unused<A> {
