@@ -10,7 +10,7 @@ use crate::shard::Shard;
 use crate::stats::add;
 use crate::subscription::{Subscription, Take, Target};
 use crate::trace::HOP;
-use crate::trace::event::ROUTE;
+use crate::trace::event::{GATEWAY, ROUTE};
 use crate::trace::record::Trace;
 use bytes::Bytes;
 use gust_cluster::msg::{Gated, Msg};
@@ -225,6 +225,10 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
         matches!(member.target, Target::Stream { call: StreamCall::Direct, .. })
     }
 
+    fn distance(&self, to: &Arc<Subscription>) -> u64 {
+        to.way().map_or(0, |way| way.link.distance())
+    }
+
     fn reaches(&mut self, to: &Arc<Subscription>) -> bool {
         to.way().is_some_and(|way| way.is_open() && way.may_carry(self.m.to))
             && !self.m.stays_here()
@@ -240,7 +244,8 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
         let Some(way) = to.way() else { return };
         // That server goes on with the trace, and delivers nothing if it is only to be told.
         let traced = m.trace.map(|trace| {
-            let hop = trace.sent(ROUTE, way.link.rid, &way.server, self.hop());
+            let kind = if way.link.gateway.is_some() { GATEWAY } else { ROUTE };
+            let hop = trace.sent(kind, way.link.rid, &way.server, self.hop());
             Headers::new(m.headers).set(HOP, hop.as_bytes())
         });
         let msg = Msg {

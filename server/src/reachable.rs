@@ -13,6 +13,8 @@ pub struct Listening {
     pub monitor: Option<SocketAddr>,
     /// Monitoring address with TLS.
     pub monitor_tls: Option<SocketAddr>,
+    /// Address for other clusters.
+    pub gateway: Option<SocketAddr>,
     /// MQTT address.
     pub mqtt: Option<SocketAddr>,
     /// WebSocket address.

@@ -209,7 +209,8 @@ async fn main_loop(
     let monitor_tls = bind_monitor(&o, o.http.tls_port)?;
     let mqtt = crate::mqtt::opening::bind(&o)?;
     let websocket = if is_managed { Vec::new() } else { websocket::bind(&o)? };
-    let routes = route::listen::bind(&o)?;
+    let routes = route::listen::bind(&server.routes)?;
+    let gateways = route::listen::bind(&server.gateways)?;
     let leafnodes = leafnode::listen::bind(&o)?;
     server.listening.set(Listening {
         client: client_addr,
@@ -218,6 +219,7 @@ async fn main_loop(
         mqtt: shown(&mqtt),
         websocket: shown(&websocket),
         cluster: shown(&routes),
+        gateway: shown(&gateways),
         leafnodes: shown(&leafnodes),
         interfaces: if server.routes.is_on { reachable::interfaces() } else { Vec::new() },
     });
@@ -237,7 +239,8 @@ async fn main_loop(
                 .map(|l| tokio::spawn(leafnode::listen::accept(server.clone(), l))),
         )
         .collect();
-    route::listen::start(server, routes);
+    route::listen::start(server, &server.routes, routes);
+    route::listen::start(server, &server.gateways, gateways);
     tokio::spawn(crate::allocator::release_when_idle());
     tokio::spawn(leafnode::dial::run(server.clone()));
     tokio::spawn(ocsp::refresh::run(server.tls.staples.clone(), server.stopped()));

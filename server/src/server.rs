@@ -67,6 +67,8 @@ pub struct Server {
     pub turned_away: gust_edge::websocket::turned_away::TurnedAway,
     /// The other servers of the cluster.
     pub routes: Arc<Routes>,
+    /// The servers of other clusters.
+    pub gateways: Arc<Routes>,
     /// JetStream, if it is on.
     pub jetstream: crate::jetstream::slot::Slot,
     /// Where account tokens come from, in operator mode.
@@ -132,7 +134,8 @@ impl Server {
             if options.server_name.is_empty() { id.clone() } else { options.server_name.clone() };
         let routes =
             Arc::new(Routes::new(&id, &options.cluster, Nuid::new(clock::secret()).next_string()));
-        let accounts = Accounts::new(routes.is_on);
+        let gateways = Arc::new(Routes::to_other_clusters(&id, &options));
+        let accounts = Accounts::new(routes.is_on || gateways.is_on);
         for account in rules.accounts() {
             accounts.get_or_make(&account.name);
         }
@@ -169,6 +172,7 @@ impl Server {
             // Half of the cores: the other half keeps serving.
             passwords: Passwords::new(shards / 2),
             routes,
+            gateways,
             jetstream: crate::jetstream::slot::Slot::default(),
             resolver: std::sync::OnceLock::new(),
             listening: reachable::Bound::default(),
@@ -217,7 +221,13 @@ impl Server {
 
     /// Name of the cluster this server is in, or empty.
     pub fn cluster_name(&self) -> String {
-        self.routes.cluster().name.clone()
+        let named = if self.routes.is_on { &self.routes } else { &self.gateways };
+        named.cluster().name.clone()
+    }
+
+    /// How many other servers hear what is asked of all, in all clusters.
+    pub fn others(&self) -> usize {
+        self.routes.peers().iter().chain(&self.gateways.peers()).filter(|p| p.is_up()).count()
     }
 
     /// Where it listens; nowhere while it starts.

@@ -7,11 +7,11 @@ use gust_config::options::ocsp::OcspCache;
 use gust_config::options::tls::TlsOptions;
 use gust_edge::tls::TlsSettings;
 use gust_edge::tls::client::client_config;
-use gust_edge::tls::files::{Stapled, authorities, certified_key};
+use gust_edge::tls::files::Stapled;
 use gust_edge::tls::settings::{Own, place};
 use gust_trust::ocsp::{Cache, PeerCheck, Staple, Staples};
 use rustls::ClientConfig;
-use rustls::crypto::ring;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// TLS of one listener, with what OCSP has to do with it. Immutable, as
@@ -47,13 +47,15 @@ impl ListenerTls {
     }
 }
 
-/// TLS with the other servers of the cluster, always in both directions.
+/// TLS with the other servers, always in both directions.
 #[derive(Debug)]
 pub struct RouteTls {
     /// For servers that connect to this one.
     pub listener: ListenerTls,
     /// For connections to others.
     pub client: Arc<ClientConfig>,
+    /// For those to the clusters that have their own.
+    pub clusters: BTreeMap<String, Arc<ClientConfig>>,
     /// Whoever comes must be a configured route.
     pub check_known_urls: bool,
 }
@@ -61,14 +63,15 @@ pub struct RouteTls {
 impl RouteTls {
     fn build(
         tls: &TlsOptions,
+        name: &str,
         options: &Options,
         warnings: &mut Vec<String>,
     ) -> Result<Self, String> {
         let tls = TlsOptions { verify: true, ..tls.clone() };
-        let name = "cluster tls";
         Ok(Self {
             listener: ListenerTls::build(&tls, name, options, warnings)?,
             client: client_config(&tls, name)?,
+            clusters: BTreeMap::new(),
             check_known_urls: tls.check_known_urls,
         })
     }
@@ -82,6 +85,7 @@ pub struct TlsState {
     websocket: ArcSwapOption<ListenerTls>,
     admin: ArcSwapOption<ListenerTls>,
     routes: ArcSwapOption<RouteTls>,
+    gateways: ArcSwapOption<RouteTls>,
     leafnodes: ArcSwapOption<ListenerTls>,
     remotes: ArcSwap<Vec<Arc<Settings>>>,
     /// OCSP answers about the certificates of clients.
@@ -98,6 +102,7 @@ pub struct Prepared {
     websocket: Option<Arc<ListenerTls>>,
     admin: Option<Arc<ListenerTls>>,
     routes: Option<Arc<RouteTls>>,
+    gateways: Option<Arc<RouteTls>>,
     leafnodes: Option<Arc<ListenerTls>>,
     remotes: Vec<Arc<Settings>>,
     ocsp_cache: Option<OcspCache>,
@@ -113,7 +118,6 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
     if options.http.tls_port != 0 && options.tls.is_none() {
         return Err("https needs a certificate: add a tls block with cert_file and key_file".into());
     }
-    read_unused(options)?;
     let mut warnings = Vec::new();
     let mut build = |name, tls: Option<&TlsOptions>| {
         tls.map(|tls| ListenerTls::build(tls, name, options, &mut warnings).map(Arc::new))
@@ -131,7 +135,8 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
         );
     }
     let routes = options.cluster.tls.as_ref();
-    let routes = routes.map(|tls| RouteTls::build(tls, options, &mut warnings).map(Arc::new));
+    let routes =
+        routes.map(|tls| RouteTls::build(tls, "cluster tls", options, &mut warnings).map(Arc::new));
     let routes = routes.transpose()?;
     let checks = |t: &Option<Arc<ListenerTls>>| t.as_ref().is_some_and(|t| t.ocsp_peer.is_some());
     let ocsp_cache =
@@ -144,6 +149,7 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
         websocket,
         admin,
         routes,
+        gateways: gateways(options, &mut warnings)?,
         leafnodes,
         remotes,
         ocsp_cache,
@@ -152,23 +158,21 @@ pub fn prepare(options: &Options) -> Result<Prepared, String> {
     })
 }
 
-/// Reads the files of connections that this version does not have, as nats-server does
-/// when it starts: a wrong name is found now, not when they are there.
-fn read_unused(options: &Options) -> Result<(), String> {
-    if let Some(tls) = &options.gateway.tls {
-        ListenerTls::build(tls, "gateway tls", options, &mut Vec::new())?;
+/// TLS with other clusters. The block of one of them takes the place of the common one when
+/// connecting there.
+fn gateways(
+    options: &Options,
+    warnings: &mut Vec<String>,
+) -> Result<Option<Arc<RouteTls>>, String> {
+    let mut clusters = BTreeMap::new();
+    for remote in &options.gateway.gateways {
+        let Some(tls) = &remote.tls else { continue };
+        let name = format!("tls of gateway {}", remote.name);
+        clusters.insert(remote.name.clone(), client_config(tls, &name)?);
     }
-    for tls in options.gateway.gateways.iter().filter_map(|g| g.tls.as_ref()) {
-        let place = place(tls, "tls of a remote server");
-        if !tls.ca_file.is_empty() {
-            authorities(&tls.ca_file, &place)?;
-        }
-        if !tls.cert_file.is_empty() {
-            let (cert, key) = (&tls.cert_file, &tls.key_file);
-            certified_key(&ring::default_provider(), cert, key, &place, &mut Vec::new())?;
-        }
-    }
-    Ok(())
+    let Some(tls) = &options.gateway.tls else { return Ok(None) };
+    let common = RouteTls::build(tls, "gateway tls", options, warnings)?;
+    Ok(Some(Arc::new(RouteTls { clusters, ..common })))
 }
 
 impl Prepared {
@@ -177,7 +181,7 @@ impl Prepared {
             .into_iter()
             .flatten();
         let listeners = listeners.map(|tls| &**tls);
-        let routes = self.routes.iter().map(|tls| &tls.listener);
+        let routes = self.routes.iter().chain(&self.gateways).map(|tls| &tls.listener);
         listeners.chain(routes).flat_map(|tls| tls.staples.iter().cloned()).collect()
     }
 
@@ -224,6 +228,7 @@ impl TlsState {
         self.mqtt.store(prepared.mqtt);
         self.websocket.store(prepared.websocket);
         self.admin.store(prepared.admin);
+        self.gateways.store(prepared.gateways);
         self.routes.store(prepared.routes);
         self.leafnodes.store(prepared.leafnodes);
         self.remotes.store(Arc::new(prepared.remotes));
@@ -240,9 +245,9 @@ impl TlsState {
         self.mqtt.load_full()
     }
 
-    /// TLS with other servers; `None`: plain TCP.
-    pub fn routes(&self) -> Option<Arc<RouteTls>> {
-        self.routes.load_full()
+    /// TLS with other servers of this cluster, or at the `gateway`; `None`: plain TCP.
+    pub fn routes(&self, gateway: bool) -> Option<Arc<RouteTls>> {
+        if gateway { self.gateways.load_full() } else { self.routes.load_full() }
     }
 
     /// TLS of the listener for leafnodes; `None`: plain TCP.

@@ -72,6 +72,11 @@ impl Options {
         let gateway = &mut self.gateway;
         if gateway.listen.is_set() {
             default_listen(&mut gateway.listen);
+            if self.cluster.listen.is_set() {
+                default_text(&mut self.cluster.name, &gateway.name);
+            }
+            // Each cluster has its own streams, which the others need a name for.
+            default_text(&mut self.jetstream.domain, &gateway.name.replace(['.', '*', '>'], "_"));
             default_tls(gateway.tls.as_mut());
             let timeout = login_timeout(gateway.tls.as_ref());
             default_number(&mut gateway.authorization.timeout_ns, timeout);

@@ -1,12 +1,17 @@
 //! `gateway { … }`: connections to other clusters.
 
 use super::authorization::Authorization;
-use super::cluster::{self, WriteTimeout};
+use super::cluster::{self, ClusterOptions, WriteTimeout};
 use super::listen::{self, Listen};
 use super::report::Report;
 use super::tls::{self, TlsOptions, TlsUse};
 use crate::url::Url;
 use crate::value::{Node, Value};
+
+/// Where a URL leads that names no port.
+pub const DEFAULT_PORT: u16 = 7222;
+/// Gateways are pinged at least this often.
+const MAX_PING_INTERVAL_NS: i64 = 15_000_000_000;
 
 /// The block.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -33,6 +38,35 @@ pub struct GatewayOptions {
     pub write_deadline_ns: i64,
     /// What happens after it.
     pub write_timeout: WriteTimeout,
+}
+
+impl GatewayOptions {
+    /// The configured cluster of that name.
+    #[must_use]
+    pub fn remote(&self, name: &str) -> Option<&RemoteGateway> {
+        self.gateways.iter().find(|remote| remote.name == name)
+    }
+
+    /// The block as one for routes to the servers of the other clusters, which is how they are
+    /// connected; `ping_interval_ns` is the server's.
+    #[must_use]
+    pub fn as_routes(&self, ping_interval_ns: i64) -> ClusterOptions {
+        let others = self.gateways.iter().filter(|remote| remote.name != self.name);
+        ClusterOptions {
+            name: self.name.clone(),
+            listen: self.listen.clone(),
+            authorization: self.authorization.clone(),
+            routes: others.flat_map(|remote| remote.urls.clone()).collect(),
+            advertise: self.advertise.clone(),
+            no_advertise: true,
+            connect_retries: self.connect_retries,
+            connect_backoff: self.connect_backoff,
+            pool_size: 1,
+            ping_interval_ns: ping_interval_ns.min(MAX_PING_INTERVAL_NS),
+            write_deadline_ns: self.write_deadline_ns,
+            ..ClusterOptions::default()
+        }
+    }
 }
 
 /// Another cluster.

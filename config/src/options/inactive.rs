@@ -24,18 +24,13 @@ impl Options {
         features.iter().filter(|(_, used)| *used).map(|(name, _)| (*name).to_owned()).collect()
     }
 
-    /// Configured connections that this version does not have, a sentence each that begins with
-    /// the option: a server with any of it does less than it was told to.
+    /// Configured connections that are not made, a sentence each that begins with the option: a
+    /// server with any of it does less than it was told to.
     #[must_use]
     pub fn missing_links(&self) -> Vec<String> {
-        let gateway = self.gateway.listen.is_set() || !self.gateway.gateways.is_empty();
-        let links = [("gateway", gateway, "has no gateways: other clusters are not reached")];
-        let sentence = |(name, _, lacks): &(&str, bool, &str)| {
-            format!(
-                "{name} is configured, but this version {lacks}. Remove {name}, or keep \
-                 nats-server for it"
-            )
-        };
-        links.iter().filter(|(_, used, _)| *used).map(sentence).collect()
+        let is_nameless = !self.gateway.listen.is_set() && !self.gateway.gateways.is_empty();
+        let told = "gateway is configured, but without a name and a port: other clusters are not \
+                    reached. Add both, or remove gateway";
+        is_nameless.then(|| told.to_owned()).into_iter().collect()
     }
 }

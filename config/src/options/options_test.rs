@@ -267,7 +267,7 @@ fn links_that_are_not_there_are_named() {
     for (text, named) in [
         ("cluster {name: one}", vec![]),
         ("cluster {port: 6222}", vec![]),
-        ("gateway {name: A, port: 7222}", vec!["gateway"]),
+        ("gateway {name: A, port: 7222}", vec![]),
         ("gateway {name: A, gateways: [{name: B, url: \"nats://b:7222\"}]}", vec!["gateway"]),
         ("leafnodes {port: 7422}", vec![]),
         ("mqtt {port: 1883}", vec![]),

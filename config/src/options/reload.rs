@@ -61,7 +61,7 @@ pub struct Change {
 pub struct ReloadPlan {
     /// One per option; empty if nothing differs.
     pub changes: Vec<Change>,
-    /// What is newly configured and missing in this version, see [`Options::missing_links`].
+    /// What is newly configured and not connected, see [`Options::missing_links`].
     pub missing: Vec<String>,
 }
 

@@ -153,7 +153,9 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
     let limits = ServerLimits::new(options, &*disk);
     announce(&shown, &limits, &js.domain);
     let sync_interval = sync_interval(js);
-    let stores = Arc::new(Stores::new(disk, js.domain.clone(), None));
+    let mut stores = Stores::new(disk, js.domain.clone(), None);
+    stores.ack_v2 = server.gateways.is_on;
+    let stores = Arc::new(stores);
     let settings = Settings {
         stores: stores.clone(),
         wal: WalOptions { boot: loss::boot_id(), ..space::wal_options(&limits) },

@@ -40,6 +40,8 @@ pub fn on(server: &Arc<Server>, opened: Opened, rules: &AccountSet) {
     let _ = rustix::thread::disable_transparent_huge_pages(false);
     let members = recovery::put(server, opened, rules);
     recovery::hand_over(server, members);
+    // Other clusters are offered the API when they connect.
+    server.gateways.reconnect();
 }
 
 /// Stops serving; blocks until all that was acknowledged is on disk.
@@ -57,6 +59,7 @@ pub fn off(server: &Arc<Server>) {
     let _ = rx.recv();
     each_shard(server, Shard::leave_streams);
     let _ = server.jetstream.take();
+    server.gateways.reconnect();
     recovery::close(&js);
 }
 

@@ -147,6 +147,10 @@ impl Receivers<Arc<Subscription>> for Across<'_, '_> {
         self.hand.prefers(member)
     }
 
+    fn distance(&self, to: &Arc<Subscription>) -> u64 {
+        self.hand.distance(to)
+    }
+
     #[inline]
     fn reaches(&mut self, to: &Arc<Subscription>) -> bool {
         let m = self.hand.m;

@@ -15,6 +15,7 @@ pub mod connz;
 pub mod doctorz;
 pub mod exchange;
 mod exporter;
+pub mod gatewayz;
 pub mod healthz;
 pub mod jsz;
 pub mod leafz;
@@ -114,7 +115,7 @@ impl Monitor {
             }
             "/gatewayz" => {
                 self.count("/gatewayz");
-                Ok(topology::gatewayz(&self.server))
+                gatewayz::Options::from_query(&query).map(|o| gatewayz::gatewayz(&self.server, &o))
             }
             "/leafz" => {
                 self.count("/leafz");

@@ -1,7 +1,7 @@
 //! JSON text, durations and uptimes as Go programs print them.
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::io;
 
 /// Two-space indented, with `<`, `>` and `&` escaped inside strings.
@@ -116,6 +116,25 @@ pub fn go_duration(ns: i64) -> String {
             out
         }
     }
+}
+
+/// A document of those members that say something.
+pub fn without_empty<const N: usize>(members: [(&str, Value); N]) -> Value {
+    let mut m = Map::new();
+    for (key, value) in members {
+        let empty = match &value {
+            Value::Null => true,
+            Value::Bool(b) => !b,
+            Value::Number(n) => n.as_f64() == Some(0.0),
+            Value::String(s) => s.is_empty(),
+            Value::Array(a) => a.is_empty(),
+            Value::Object(o) => o.is_empty(),
+        };
+        if !empty {
+            m.insert(key.to_owned(), value);
+        }
+    }
+    Value::Object(m)
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! `/routez` and `/gatewayz` (contract/monitoring.md §1.4). A server without
-//! gateways still answers, with empty lists.
+//! `/routez` (contract/monitoring.md §1.4).
 
 use super::connz::text;
 use super::text::{go_duration, uptime};
@@ -182,12 +181,4 @@ pub fn cluster(server: &Server) -> Value {
         doc["write_deadline"] = cluster.write_deadline_ns.into();
     }
     doc
-}
-
-/// Gateways to other clusters.
-pub fn gatewayz(server: &Server) -> Value {
-    json!({
-        "server_id": server.id, "now": rfc3339(clock::now()),
-        "outbound_gateways": {}, "inbound_gateways": {},
-    })
 }

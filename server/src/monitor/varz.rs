@@ -1,6 +1,6 @@
 //! `/varz`: the server at a glance (contract/monitoring.md §1.2).
 
-use super::text::uptime;
+use super::text::{uptime, without_empty};
 use super::usage;
 use crate::clock::{self, rfc3339};
 use crate::server::{COMPATIBLE, Server};
@@ -30,7 +30,7 @@ pub async fn varz(server: &Server) -> Value {
     put("max_control_line", o.limits.max_control_line.into());
     put("max_payload", o.limits.max_payload.into());
     put("max_pending", o.limits.max_pending.into());
-    put("gateway", json!({}));
+    put("gateway", super::gatewayz::varz_block(server));
     put("leaf", super::leafz::varz(server));
     put("jetstream", crate::monitor::jsz::varz_block(server).await);
     put("tls_timeout", tls_timeout(&o).into());
@@ -221,24 +221,6 @@ fn mqtt(server: &Server, o: &gust_config::Options) -> Value {
         ("tls_ocsp_peer_verify", tls.as_ref().is_some_and(|t| t.ocsp_peer.is_some()).into()),
         ("tls_cert_not_after", tls.as_ref().and_then(|t| t.settings.not_after).map(rfc3339).into()),
     ])
-}
-
-fn without_empty<const N: usize>(members: [(&str, Value); N]) -> Value {
-    let mut m = Map::new();
-    for (key, value) in members {
-        let empty = match &value {
-            Value::Null => true,
-            Value::Bool(b) => !b,
-            Value::Number(n) => n.as_f64() == Some(0.0),
-            Value::String(s) => s.is_empty(),
-            Value::Array(a) => a.is_empty(),
-            Value::Object(o) => o.is_empty(),
-        };
-        if !empty {
-            m.insert(key.to_owned(), value);
-        }
-    }
-    Value::Object(m)
 }
 
 fn tls_timeout(o: &gust_config::Options) -> f64 {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use gust_account::Permissions;
 use gust_cluster::forward::Forward;
 use gust_cluster::frame::{self, COMPRESS_FROM, Phase};
+use gust_cluster::gateway;
 use gust_cluster::hello::Channel;
 use gust_cluster::msg::Msg;
 use gust_edge::outbound::{Outbound, Pushed};
@@ -46,6 +47,8 @@ pub struct Link {
     pub start: i64,
     /// What it is for.
     pub channel: Channel,
+    /// The peer is in another cluster.
+    pub gateway: Option<Abroad>,
     /// What goes to the peer.
     pub out: Outbound,
     /// Calls its owner.
@@ -65,6 +68,15 @@ pub struct Link {
     accounts: AtomicU32,
     /// Index into [`LEVELS`].
     compression: AtomicU8,
+}
+
+/// What a connection to another cluster has besides.
+#[derive(Debug)]
+pub struct Abroad {
+    /// The JetStream domain of this cluster.
+    pub domain: String,
+    /// The shortest round trip to any server of that one, ns; never 0.
+    pub distance: AtomicU64,
 }
 
 /// Levels of compression, by the names of `/routez`.
@@ -91,6 +103,7 @@ impl Link {
             addr,
             start: now,
             channel,
+            gateway: None,
             out,
             wake: Wake::default(),
             in_msgs: AtomicU64::new(0),
@@ -116,6 +129,16 @@ impl Link {
             self.wake.close(CloseReason::SlowConsumerPendingBytes);
         }
         matches!(pushed, Pushed::MustFlush | Pushed::MayHold)
+    }
+
+    /// What the log calls it.
+    pub fn kind(&self) -> &'static str {
+        if self.gateway.is_some() { "Gateway" } else { "Route" }
+    }
+
+    /// How far the peer's cluster is; 0: it is this one.
+    pub fn distance(&self) -> u64 {
+        self.gateway.as_ref().map_or(0, |abroad| abroad.distance.load(Relaxed))
     }
 
     /// Queues frames that no shard is going to write.
@@ -215,10 +238,19 @@ impl Way {
     /// accepted where it only overlaps what is denied, so each message is looked at.
     pub fn may_carry(&self, subject: &[u8]) -> bool {
         self.permissions.as_ref().is_none_or(|p| p.can_subscribe(subject, b""))
+            && !(self.link.gateway.is_some() && gateway::stays(subject))
     }
 
     /// Tells the server of interest, as far as it may know.
     pub fn announce(&self, all: &[Announced<'_>]) {
+        if let Some(Abroad { domain, .. }) = &self.link.gateway {
+            let names: Vec<_> =
+                all.iter().map(|one| gateway::abroad(one.subject, domain)).collect();
+            let renamed =
+                all.iter().zip(&names).map(|(one, subject)| Announced { subject, ..*one });
+            let fitting = renamed.filter(|one| one.subject.len() <= frame::MAX_NAME);
+            return self.tell(&fitting.collect::<Vec<_>>());
+        }
         let hidden = |one: &Announced<'_>| {
             self.permissions.as_ref().is_some_and(|p| !p.can_publish(one.subject))
         };

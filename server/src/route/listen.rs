@@ -3,7 +3,7 @@
 use super::opening::{Failed, Opening};
 use super::peer::Peer;
 use super::session;
-use super::{dial, news, traffic};
+use super::{Routes, dial, news, traffic};
 use crate::clock;
 use crate::server::Server;
 use crate::shard::Shard;
@@ -15,7 +15,6 @@ use gust_account::decision::Secret;
 use gust_account::secret::{is_bcrypt, same};
 use gust_admin::seldom::{Seldom, times};
 use gust_cluster::hello::{Channel, Connect, Info, Refusal};
-use gust_config::Options;
 use gust_config::url::Url;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -30,41 +29,54 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_millis(500);
 
 /// Listens for other servers, if the configuration says where.
-pub fn bind(options: &Options) -> Result<Vec<std::net::TcpListener>, String> {
-    let listen = &options.cluster.listen;
+pub fn bind(routes: &Routes) -> Result<Vec<std::net::TcpListener>, String> {
+    let listen = &routes.options.load().listen;
     if !listen.is_set() {
         return Ok(Vec::new());
     }
     let (host, port) = (&listen.host, listen.port);
     gust_edge::listener::bind(host, port)
-        .map_err(|e| format!("Can't listen to the cluster port {host}:{port}: {e}"))
+        .map_err(|e| format!("Can't listen to the {} port {host}:{port}: {e}", routes.words().1))
 }
 
 /// Begins to connect with other servers.
-pub fn start(server: &Arc<Server>, listeners: Vec<std::net::TcpListener>) {
+pub fn start(server: &Arc<Server>, routes: &Arc<Routes>, listeners: Vec<std::net::TcpListener>) {
     let Some(addr) = gust_edge::listener::shown(&listeners) else { return };
-    tracing::info!("Cluster name is {}", server.routes.cluster().name);
-    tracing::info!("Listening for route connections on {addr}");
+    if routes.is_gateway {
+        tracing::info!("Gateway name is {}", routes.cluster().name);
+        tracing::info!("Listening for gateways connections on {addr}");
+        if let Some(js) = server.jetstream.get() {
+            let domain = &js.stores.domain;
+            tracing::info!(
+                "Each cluster has its own streams; others reach these as domain {domain}"
+            );
+        }
+        tokio::spawn(news::run_abroad(server.clone()));
+    } else {
+        tracing::info!("Cluster name is {}", server.routes.cluster().name);
+        tracing::info!("Listening for route connections on {addr}");
+        tokio::spawn(news::run(server.clone()));
+    }
     let weak = Arc::downgrade(server);
     server.accounts.on_new(move |account| {
         let Some(server) = weak.upgrade() else { return };
-        for peer in server.routes.peers() {
+        for peer in server.routes.peers().into_iter().chain(server.gateways.peers()) {
             traffic::way(&server, &peer, account);
         }
     });
     for listener in listeners {
-        tokio::spawn(accept(server.clone(), listener));
+        tokio::spawn(accept(server.clone(), routes.clone(), listener));
     }
-    tokio::spawn(news::run(server.clone()));
+    let routes = routes.clone();
     server.shard(0).send_one(Mail::Call(Box::new(|shard| {
         if let Some(shard) = shard.this() {
-            tokio::task::spawn_local(dial::run(shard));
+            tokio::task::spawn_local(dial::run(shard, routes));
         }
     })));
 }
 
 /// Accepts until the server stops.
-pub async fn accept(server: Arc<Server>, listener: std::net::TcpListener) {
+async fn accept(server: Arc<Server>, routes: Arc<Routes>, listener: std::net::TcpListener) {
     let listener = match TcpListener::from_std(listener) {
         Ok(l) => l,
         Err(e) => return tracing::error!("route listener: {e}"),
@@ -74,9 +86,10 @@ pub async fn accept(server: Arc<Server>, listener: std::net::TcpListener) {
         match listener.accept().await {
             Ok((socket, addr)) => {
                 let Ok(socket) = socket.into_std() else { continue };
+                let routes = routes.clone();
                 let begin = move |shard: &Shard| {
                     if let (Some(shard), Ok(socket)) = (shard.this(), TcpStream::from_std(socket)) {
-                        tokio::task::spawn_local(open(shard, socket, addr));
+                        tokio::task::spawn_local(open(shard, routes, socket, addr));
                     }
                 };
                 server.shard(next).call_first(Box::new(begin));
@@ -93,9 +106,9 @@ pub async fn accept(server: Arc<Server>, listener: std::net::TcpListener) {
     }
 }
 
-async fn open(shard: Rc<Shard>, socket: TcpStream, addr: SocketAddr) {
-    let time = shard.server.options.load().cluster.authorization.timeout_ns;
-    let mut opening = Opening::new(&shard, socket, addr);
+async fn open(shard: Rc<Shard>, routes: Arc<Routes>, socket: TcpStream, addr: SocketAddr) {
+    let time = routes.options.load().authorization.timeout_ns;
+    let mut opening = Opening::new(&shard, &routes, socket, addr);
     let asked = timeout(Duration::from_nanos(time.max(1) as u64), greet(&mut opening)).await;
     let failed = match asked {
         Ok(Ok(connect)) => match connected(opening, connect).await {
@@ -114,17 +127,18 @@ async fn open(shard: Rc<Shard>, socket: TcpStream, addr: SocketAddr) {
 /// Says why and closes.
 async fn refuse(mut opening: Opening, failed: &Failed) {
     let addr = opening.addr;
+    let (kind, text) = (opening.routes.words().0, failed.text(&opening.routes));
     match failed {
         // Normal where all servers have the same list of routes, or dial at once.
         Failed::Refused(
             Refusal::Myself | Refusal::Duplicate { .. } | Refusal::NoSession { .. },
         ) => {
-            tracing::debug!("{addr} - Route refused: {failed}");
+            tracing::debug!("{addr} - {kind} refused: {text}");
         }
-        Failed::Gone(_) => tracing::debug!("{addr} - Route not established: {failed}"),
+        Failed::Gone(_) => tracing::debug!("{addr} - {kind} not established: {text}"),
         Failed::Refused(_) | Failed::Tls(_) | Failed::Lost(_) => {
-            if let Some(n) = opening.shard.server.routes.refused(&failed.to_string()) {
-                tracing::error!("{addr} - Route refused: {failed}{}", times(n));
+            if let Some(n) = opening.routes.refused(&text) {
+                tracing::error!("{addr} - {kind} refused: {text}{}", times(n));
             }
         }
     }
@@ -143,12 +157,13 @@ async fn refuse(mut opening: Opening, failed: &Failed) {
 
 async fn greet(opening: &mut Opening) -> Result<Connect, Failed> {
     let server = opening.shard.server.clone();
-    let info = info(&server, 0);
+    let routes = opening.routes.clone();
+    let info = info(&server, &routes, 0);
     opening.say(&info.line()).await?;
     let mut names = None;
-    if let Some(tls) = server.tls.routes() {
+    if let Some(tls) = server.tls.routes(routes.is_gateway) {
         let of_peer = opening.accept_tls(&tls).await?;
-        is_known(&server, &tls, &of_peer)?;
+        is_known(&routes, &tls, &of_peer)?;
         names = tls.listener.settings.map.then_some(of_peer);
     }
     let line = opening.line().await?;
@@ -164,17 +179,17 @@ async fn greet(opening: &mut Opening) -> Result<Connect, Failed> {
         }
         connect => connect?,
     };
-    log_in(&server, &connect, &info, names.as_ref()).await?;
+    log_in(&server, &routes, &connect, &info, names.as_ref()).await?;
     Ok(connect)
 }
 
-fn info(server: &Server, session: u64) -> Info {
+fn info(server: &Server, routes: &Routes, session: u64) -> Info {
     let options = server.options.load();
     Info {
-        about: news::about(server),
+        about: news::about(server, routes),
         version: crate::server::COMPATIBLE.to_owned(),
-        tls_required: server.tls.routes().is_some(),
-        auth_required: !options.cluster.authorization.user.is_empty(),
+        tls_required: server.tls.routes(routes.is_gateway).is_some(),
+        auth_required: !routes.options.load().authorization.user.is_empty(),
         max_payload: options.limits.max_payload,
         session,
         ..Info::default()
@@ -182,10 +197,9 @@ fn info(server: &Server, session: u64) -> Info {
 }
 
 /// With `verify_cert_and_check_known_urls` a certificate has to name a configured route.
-fn is_known(server: &Server, tls: &RouteTls, names: &CertificateNames) -> Result<(), Failed> {
-    let options = server.options.load();
+fn is_known(routes: &Routes, tls: &RouteTls, names: &CertificateNames) -> Result<(), Failed> {
     let named = |url: &Url| names.alternative.contains(&url.host);
-    if !tls.check_known_urls || options.cluster.routes.iter().any(named) {
+    if !tls.check_known_urls || routes.options.load().routes.iter().any(named) {
         return Ok(());
     }
     let names = &names.alternative;
@@ -195,12 +209,13 @@ fn is_known(server: &Server, tls: &RouteTls, names: &CertificateNames) -> Result
 /// Checks user and password of the peer, or that its certificate names the user.
 async fn log_in(
     server: &Server,
+    routes: &Routes,
     connect: &Connect,
     info: &Info,
     names: Option<&CertificateNames>,
 ) -> Result<(), Failed> {
-    let options = server.options.load_full();
-    let wanted = &options.cluster.authorization;
+    let options = routes.options.load_full();
+    let wanted = &options.authorization;
     if wanted.user.is_empty() {
         return Ok(());
     }
@@ -227,28 +242,29 @@ async fn log_in(
 async fn connected(opening: Opening, connect: Connect) -> Result<(), (Opening, Failed)> {
     let shard = opening.shard.clone();
     let server = &shard.server;
-    let ours = news::about(server);
+    let routes = opening.routes.clone();
+    let ours = news::about(server, &routes);
     let theirs = || connect.about.name().to_owned();
     if connect.channel == Channel::Control {
-        if let Err(refusal) = server.routes.examine(&ours, &connect.about, false) {
+        if let Err(refusal) = routes.examine(&ours, &connect.about, false) {
             return Err((opening, refusal.into()));
         }
         let session = u64::from_le_bytes(clock::secret()).max(1);
         let (link, inbound, received) = opening.link(Channel::Control);
-        let welcome = info(server, session).line();
+        let welcome = info(server, &routes, session).line();
         link.say(|out| out.extend_from_slice(&welcome));
         let numbers = (session, server.next_cid());
         let peer = Peer::new(connect.about, link.clone(), numbers, (false, false), &ours);
         session::start(&shard, Arc::new(peer), link, inbound, received);
         return Ok(());
     }
-    let peer = server.routes.session(connect.session);
+    let peer = routes.session(connect.session);
     let peer = peer.filter(|p| p.about().server_id == connect.about.server_id);
     let Some(peer) = peer else {
         return Err((opening, Refusal::NoSession { theirs: theirs() }.into()));
     };
     let (link, inbound, received) = opening.link(connect.channel);
-    let welcome = info(server, peer.session).line();
+    let welcome = info(server, &routes, peer.session).line();
     link.say(|out| out.extend_from_slice(&welcome));
     session::start(&shard, peer, link, inbound, received);
     Ok(())

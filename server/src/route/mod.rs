@@ -8,6 +8,8 @@
 //!   and messages,
 //! - [`news`]: what peers and clients are told when servers come and go.
 //!
+//! Gateways are a second [`Routes`], to all servers of the other clusters (`docs/gateways.md`).
+//!
 //! `Routes`, `peer` and `link` know neither server nor accounts.
 
 pub mod dial;
@@ -24,13 +26,16 @@ use gust_account::Permissions;
 use gust_admin::seldom::Seldom;
 use gust_cluster::hello::{About, ClusterName, Refusal};
 use gust_cluster::mesh::{Mesh, Peers, Rules, Verdict};
+use gust_config::Options;
 use gust_config::options::cluster::ClusterOptions;
+use gust_config::options::gateway;
 use gust_edge::reason::CloseReason;
 use link::PROBE;
 use parking_lot::{Mutex, MutexGuard};
 use peer::Peer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Instant;
@@ -41,12 +46,16 @@ use tokio::sync::Notify;
 pub struct Routes {
     /// This server is part of a cluster.
     pub is_on: bool,
+    /// The servers are those of other clusters,
+    pub is_gateway: bool,
+    /// and only of these, if some are named.
+    only: Option<Vec<String>>,
     state: Mutex<State>,
     name: ArcSwap<ClusterName>,
     /// Where clients can go besides this server, plain and with WebSocket.
     client_urls: ArcSwap<[Vec<String>; 2]>,
     /// The block in force.
-    cluster: Mutex<ClusterOptions>,
+    pub options: ArcSwap<ClusterOptions>,
     /// What may be told and asked: `publish` is import, `subscribe` is export.
     pub permissions: ArcSwapOption<Permissions>,
     /// Who was refused and why, told once and then now and then; see [`Routes::refused`].
@@ -78,6 +87,8 @@ impl Routes {
         let mesh = Mesh::new(id, Rules::default());
         let routes = Self {
             is_on,
+            is_gateway: false,
+            only: None,
             state: Mutex::new(State { mesh, peers: BTreeMap::new() }),
             name: ArcSwap::from_pointee(match cluster.name.is_empty() {
                 _ if !is_on => ClusterName::default(),
@@ -85,7 +96,7 @@ impl Routes {
                 false => ClusterName::default(),
             }),
             client_urls: ArcSwap::default(),
-            cluster: Mutex::new(cluster.clone()),
+            options: ArcSwap::from_pointee(cluster.clone()),
             permissions: ArcSwapOption::empty(),
             refused: Mutex::default(),
             to_dial: Notify::new(),
@@ -96,6 +107,45 @@ impl Routes {
         };
         routes.configure(cluster, 0);
         routes
+    }
+
+    /// The gateways of the server `id`.
+    pub fn to_other_clusters(id: &str, options: &Options) -> Self {
+        let gateway = &options.gateway;
+        let block = gateway.as_routes(options.limits.ping_interval_ns);
+        let names = gateway.gateways.iter().map(|remote| remote.name.clone());
+        let only = gateway.reject_unknown.then(|| names.collect());
+        let gateways = Self { is_gateway: true, only, ..Self::new(id, &block, String::new()) };
+        // Their URLs have another default port.
+        gateways.configure(&block, 0);
+        gateways
+    }
+
+    /// What the log calls a connection, and the name of its block in the configuration.
+    pub fn words(&self) -> (&'static str, &'static str) {
+        if self.is_gateway { ("Gateway", "gateway") } else { ("Route", "cluster") }
+    }
+
+    /// Has all connections made anew.
+    pub fn reconnect(&self) {
+        for peer in self.peers() {
+            self.dismiss(&peer, CloseReason::RouteRemoved, gust_edge::clock::now());
+        }
+    }
+
+    /// Gives all servers of another cluster the distance of the nearest, so that they share the
+    /// work of a queue group.
+    pub fn measure(&self, cluster: &str) {
+        let state = self.state.lock();
+        let peers = || state.peers.values().filter(|peer| peer.about().cluster.name == cluster);
+        let nearest = peers().map(|peer| peer.rtt.load(Relaxed)).filter(|rtt| *rtt > 0).min();
+        for abroad in peers().flat_map(|peer| peer.traffic()).flat_map(|link| &link.gateway) {
+            abroad.distance.store(nearest.map_or(u64::MAX, i64::unsigned_abs), Relaxed);
+        }
+    }
+
+    fn takes(&self, cluster: &String) -> bool {
+        self.only.as_ref().is_none_or(|names| names.contains(cluster))
     }
 
     /// Puts the block in force: at start and after a reload. Connections that were made
@@ -114,9 +164,10 @@ impl Routes {
         }
         let retries = u32::try_from(cluster.connect_retries).unwrap_or(0);
         let rules = Rules { retries, backoff: cluster.connect_backoff };
-        let routes = cluster.routes.iter().map(|url| (url.raw.clone(), url.address(DEFAULT_PORT)));
+        let port = if self.is_gateway { gateway::DEFAULT_PORT } else { DEFAULT_PORT };
+        let routes = cluster.routes.iter().map(|url| (url.raw.clone(), url.address(port)));
         let gone = self.state.lock().mesh.configure(rules, &routes.collect::<Vec<_>>());
-        let before = std::mem::replace(&mut *self.cluster.lock(), cluster.clone());
+        let before = self.options.swap(Arc::new(cluster.clone()));
         let anew = terms(&before) != terms(cluster);
         for peer in self.peers() {
             let was_asked_for = peer.dialed && gone.contains(&peer.about().server_id);
@@ -162,6 +213,13 @@ impl Routes {
         about: &About,
         dialed: bool,
     ) -> Result<ClusterName, Refusal> {
+        if about.as_gateway().is_some() && !self.takes(&about.cluster.name) {
+            return Err(Refusal::Gateway(format!(
+                "{:?} has reject_unknown and does not know cluster {:?}: add that to its gateways",
+                ours.name(),
+                about.cluster.name
+            )));
+        }
         let verdict = self.state.lock().examine(ours, about, dialed);
         if let Err(Refusal::Store { first, second }) = &verdict {
             *self.twins.lock() = Some((first.clone(), second.clone(), Instant::now()));
@@ -223,10 +281,15 @@ impl Routes {
     }
 
     /// A server says how things are with it.
-    pub fn heard(&self, peer: &Arc<Peer>, news: Peers, now: i64) {
+    pub fn heard(&self, peer: &Arc<Peer>, mut news: Peers, now: i64) {
         let ip = peer.control.addr.ip().to_canonical().to_string();
         peer.set_about(news.about.clone());
-        let joined = self.cluster().join(&news.about.cluster);
+        let ours = self.cluster();
+        let mut joined = ours.join(&news.about.cluster);
+        if self.is_gateway {
+            news.connected.retain(|known| known.cluster != ours.name && self.takes(&known.cluster));
+            joined = Some((*ours).clone());
+        }
         let changed = self.mesh().heard(news, &ip, now);
         self.to_dial.notify_one();
         match joined {

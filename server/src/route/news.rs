@@ -1,14 +1,16 @@
 //! What others are told of this server and its cluster: peers, and clients that may have
 //! to go elsewhere (contract/cluster.md §1.3).
 
+use super::Routes;
 use crate::client::signal;
 use crate::jetstream::{admission, cluster};
 use crate::leafnode::remote::Remotes;
 use crate::reachable::{address, leafnode_url};
 use crate::server::Server;
 use gust_cluster::frame::{self, Kind};
+use gust_cluster::gateway::Gateway;
 use gust_cluster::hello::{About, Gust, PROTOCOLS};
-use gust_cluster::mesh::Peers;
+use gust_cluster::mesh::{Known, Peers};
 use gust_config::options::cluster::Compression;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +25,9 @@ pub async fn run(server: Arc<Server>) {
     let mut hubs = Vec::new();
     loop {
         routes.changed.notified().await;
-        let peers = Peers { about: about(&server), connected: routes.mesh().connected() };
-        let mut news = Vec::new();
-        frame::put_json(&mut news, Kind::Peers, &peers);
-        for peer in routes.peers() {
-            peer.control.say(|out| out.extend_from_slice(&news));
-        }
+        let connected = routes.mesh().connected();
+        tell(&server, routes, connected);
+        server.gateways.changed.notify_one();
         routes.stir();
         let moved = routes.refresh_client_urls();
         let name = routes.cluster().name.clone();
@@ -47,15 +46,61 @@ pub async fn run(server: Arc<Server>) {
     }
 }
 
-/// What this server says of itself to others.
-pub fn about(server: &Server) -> About {
-    let options = server.options.load();
-    let cluster = &options.cluster;
+/// Tells other clusters of the servers of this one and of third ones, until the server stops.
+pub async fn run_abroad(server: Arc<Server>) {
+    loop {
+        server.gateways.changed.notified().await;
+        let mut known = server.gateways.mesh().connected();
+        for peer in server.routes.peers() {
+            let (about, ip) = (peer.about(), peer.control.addr.ip().to_canonical());
+            let Some(Gust { gateway: Some(gateway), .. }) = &about.gust else { continue };
+            let route = match gateway.advertised.as_str() {
+                "" => address(&ip.to_string(), gateway.port),
+                said => said.to_owned(),
+            };
+            known.push(Known {
+                id: about.server_id.clone(),
+                cluster: server.cluster_name(),
+                route,
+            });
+        }
+        tell(&server, &server.gateways, known);
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn tell(server: &Server, routes: &Routes, connected: Vec<Known>) {
+    let mut news = Vec::new();
+    frame::put_json(&mut news, Kind::Peers, &Peers { about: about(server, routes), connected });
+    for peer in routes.peers() {
+        peer.control.say(|out| out.extend_from_slice(&news));
+    }
+}
+
+/// The address that `advertise` gives a listener at `port`, or nothing.
+fn advertised(advertise: &str, port: u16) -> String {
+    let said = gust_config::options::advertised(advertise).filter(|(host, _)| !host.is_empty());
+    said.map_or(String::new(), |(host, own)| address(&host, own.unwrap_or(port)))
+}
+
+/// What this server says of itself to the peers of `routes`.
+pub fn about(server: &Server, routes: &Routes) -> About {
+    let (options, cluster) = (server.options.load(), routes.options.load());
     let listening = server.listening();
-    let port = listening.cluster.map_or(0, |a| a.port());
-    let advertised = gust_config::options::advertised(&cluster.advertise);
-    let route = advertised.filter(|(host, _)| !host.is_empty());
-    let js = server.jetstream.get();
+    let bound = if routes.is_gateway { listening.gateway } else { listening.cluster };
+    let port = bound.map_or(0, |a| a.port());
+    let gateway = listening.gateway.map(|at| Gateway {
+        is_this: routes.is_gateway,
+        port: at.port(),
+        advertised: match advertised(&options.gateway.advertise, at.port()) {
+            // Routes may use another network.
+            none if none.is_empty() && !at.ip().is_unspecified() => at.to_string(),
+            said => said,
+        },
+        domain: options.jetstream.domain.clone(),
+    });
+    // Other clusters have nothing to do with its store.
+    let js = server.jetstream.get().filter(|_| !routes.is_gateway);
     let urls = |websocket| match cluster.no_advertise {
         true => Vec::new(),
         false => server.client_urls(websocket),
@@ -63,8 +108,8 @@ pub fn about(server: &Server) -> About {
     About {
         server_id: server.id.clone(),
         server_name: server.name.clone(),
-        cluster: (*server.routes.cluster()).clone(),
-        route: route.map_or(String::new(), |(host, own)| address(&host, own.unwrap_or(port))),
+        cluster: (*routes.cluster()).clone(),
+        route: advertised(&cluster.advertise, port),
         port,
         connect_urls: urls(false),
         ws_connect_urls: urls(true),
@@ -75,6 +120,7 @@ pub fn about(server: &Server) -> About {
         ldm: server.is_lame_duck(),
         gust: Some(Gust {
             proto: PROTOCOLS,
+            gateway,
             features: vec![gust_cluster::forward::GATES.to_owned()],
             pool_size: usize::try_from(cluster.pool_size).unwrap_or(1),
             accounts: cluster.accounts.clone(),

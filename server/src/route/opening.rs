@@ -1,7 +1,8 @@
 //! A connection between servers until frames begin: lines over a socket that may be
 //! encrypted. The same for both sides.
 
-use super::link::{HARD_LIMIT, Link};
+use super::Routes;
+use super::link::{Abroad, HARD_LIMIT, Link};
 use crate::clock;
 use crate::revocation::check_revocation;
 use crate::shard::Shard;
@@ -42,6 +43,16 @@ pub enum Failed {
 }
 
 impl Failed {
+    /// For the log of `routes`.
+    pub fn text(&self, routes: &Routes) -> String {
+        match self {
+            Failed::Refused(refusal) if routes.is_gateway => {
+                gust_cluster::gateway::explain(refusal)
+            }
+            other => other.to_string(),
+        }
+    }
+
     fn of_tls(e: HandshakeError) -> Self {
         match e {
             HandshakeError::Tls(_) | HandshakeError::Refused(_) => Failed::Tls(e.to_string()),
@@ -54,6 +65,8 @@ impl Failed {
 pub struct Opening {
     /// The shard that will own the connection.
     pub shard: Rc<Shard>,
+    /// Whose connection it will be.
+    pub routes: Arc<Routes>,
     /// The peer's address.
     pub addr: SocketAddr,
     /// Its reading half.
@@ -65,7 +78,12 @@ pub struct Opening {
 
 impl Opening {
     /// Begins on a fresh socket.
-    pub fn new(shard: &Rc<Shard>, socket: TcpStream, addr: SocketAddr) -> Self {
+    pub fn new(
+        shard: &Rc<Shard>,
+        routes: &Arc<Routes>,
+        socket: TcpStream,
+        addr: SocketAddr,
+    ) -> Self {
         // Small messages must not wait for the peer's ACK of earlier ones.
         let _ = socket.set_nodelay(true);
         let options = shard.server.options.load();
@@ -76,6 +94,7 @@ impl Opening {
         let max_pending = options.limits.max_pending as usize;
         Self {
             shard: shard.clone(),
+            routes: routes.clone(),
             addr,
             inbound: Inbound::new(socket.clone(), BytesMut::new()),
             received: BytesMut::new(),
@@ -140,13 +159,18 @@ impl Opening {
         Ok(own.names())
     }
 
-    /// Encrypts as the side that connected, to a server whose certificate names `host`.
-    pub async fn connect_tls(&mut self, tls: &RouteTls, host: &str) -> Result<(), Failed> {
+    /// Encrypts as the side that connected, to a server of `cluster` whose certificate names `host`.
+    pub async fn connect_tls(
+        &mut self,
+        tls: &RouteTls,
+        cluster: &str,
+        host: &str,
+    ) -> Result<(), Failed> {
         let name = ServerName::try_from(host.to_owned());
         let name = name.map_err(|_| Failed::Lost(format!("no certificate can name {host:?}")))?;
         let (time, raw) = (tls.listener.settings.timeout, std::mem::take(&mut self.received));
         let socket = self.inbound.socket().clone();
-        let as_client = (tls.client.clone(), name);
+        let as_client = (tls.clusters.get(cluster).unwrap_or(&tls.client).clone(), name);
         let shaken =
             handshake::connect(&self.shard.handshakes, &socket, as_client, time, raw).await;
         self.encrypted(shaken.map_err(Failed::of_tls)?);
@@ -166,7 +190,11 @@ impl Opening {
         let server = &self.shard.server;
         let max_pending = server.options.load().limits.max_pending as usize;
         let (rid, now) = (server.next_cid(), clock::now());
-        let link = Link::new(rid, self.addr, now, channel, self.out, max_pending);
+        let mut link = Link::new(rid, self.addr, now, channel, self.out, max_pending);
+        link.gateway = self.routes.is_gateway.then(|| Abroad {
+            domain: server.options.load().jetstream.domain.clone(),
+            distance: u64::MAX.into(),
+        });
         (Arc::new(link), self.inbound, self.received)
     }
 }

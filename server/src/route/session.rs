@@ -4,7 +4,7 @@
 use super::link::{Link, PROBE, UP, WRITE};
 use super::peer::Peer;
 use super::traffic::Traffic;
-use super::{news, traffic};
+use super::{Routes, news, traffic};
 use crate::clock;
 use crate::jetstream::cluster::{self, News};
 use crate::jetstream::{copy, shell};
@@ -39,6 +39,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 struct Session {
     shard: Rc<Shard>,
+    routes: Arc<Routes>,
     peer: Arc<Peer>,
     link: Arc<Link>,
     inbound: Inbound,
@@ -63,7 +64,10 @@ struct Session {
 /// Starts on a connection on which frames may begin; `buf` was read from it before.
 pub fn start(shard: &Rc<Shard>, peer: Arc<Peer>, link: Arc<Link>, inbound: Inbound, buf: BytesMut) {
     let now = clock::now();
+    let server = &shard.server;
+    let routes = if link.gateway.is_some() { &server.gateways } else { &server.routes };
     let session = Session {
+        routes: routes.clone(),
         traffic: Traffic::new(&peer, &link),
         shard: shard.clone(),
         peer,
@@ -84,10 +88,10 @@ pub fn start(shard: &Rc<Shard>, peer: Arc<Peer>, link: Arc<Link>, inbound: Inbou
 
 impl Session {
     async fn run(mut self) {
-        let routes = self.shard.server.routes.clone();
+        let routes = self.routes.clone();
         let is_control = self.link.channel == Channel::Control;
         let welcome = match is_control {
-            true => routes.admit(&news::about(&self.shard.server), &self.peer).is_ok(),
+            true => routes.admit(&news::about(&self.shard.server, &routes), &self.peer).is_ok(),
             false => self.peer.attach(&self.link),
         };
         if !welcome {
@@ -111,7 +115,7 @@ impl Session {
         log_end(&self.link, about.name(), reason);
         self.link.wake.close(reason);
         self.link.out.close();
-        self.shard.server.routes.dismiss(&self.peer, reason, clock::now());
+        self.routes.dismiss(&self.peer, reason, clock::now());
         self.heard(|_| News::Closed);
         self.traffic.forget(&self.shard.server).await;
         if self.link.channel == Channel::Control {
@@ -187,12 +191,13 @@ impl Session {
     fn up(&mut self) {
         let about = self.peer.about();
         tracing::info!(
-            "{} - rid:{} - Route to {:?} established",
+            "{} - rid:{} - {} to {:?} established",
             self.link.addr,
             self.link.rid,
+            self.link.kind(),
             about.name()
         );
-        self.set_compression(self.peer.rtt.load(Relaxed));
+        self.adapt(self.peer.rtt.load(Relaxed));
         for account in self.shard.server.accounts.all() {
             traffic::way(&self.shard.server, &self.peer, &account);
         }
@@ -285,7 +290,13 @@ impl Session {
 
     fn broken(&self, e: &frame::FrameError) -> CloseReason {
         let (about, link) = (self.peer.about(), &self.link);
-        tracing::error!("{} - rid:{} - Route to {:?}: {e}", link.addr, link.rid, about.name());
+        tracing::error!(
+            "{} - rid:{} - {} to {:?}: {e}",
+            link.addr,
+            link.rid,
+            link.kind(),
+            about.name()
+        );
         CloseReason::ProtocolViolation
     }
 
@@ -312,15 +323,13 @@ impl Session {
             Kind::Peers => frame::read_json::<Peers>(body).map(|news| {
                 // It speaks for itself only.
                 if news.about.server_id == self.peer.about().server_id {
-                    self.shard.server.routes.heard(&self.peer, news, clock::now());
+                    self.routes.heard(&self.peer, news, clock::now());
                 }
             }),
             Kind::Status => frame::read_json(body).map(|s| self.peer.set_status(s, clock::wall())),
             Kind::Admin => {
                 // What finds no room is not answered: who asks names this server as missing.
-                if let Some(Ok(room)) =
-                    self.shard.server.routes.admin.get().map(|to| to.try_reserve())
-                {
+                if let Some(Ok(room)) = self.routes.admin.get().map(|to| to.try_reserve()) {
                     room.send((self.peer.clone(), Bytes::copy_from_slice(body)));
                 }
                 Some(())
@@ -328,6 +337,8 @@ impl Session {
             Kind::Account => self.traffic.account(&self.shard, body),
             Kind::Interest => self.traffic.interest(&self.shard, body),
             Kind::Msg => self.traffic.message(&self.shard, body, owner, more),
+            // The rest is about the streams of a cluster.
+            _ if self.routes.is_gateway => None,
             Kind::Forward => self.traffic.forward(&self.shard, body),
             Kind::Raft => {
                 cluster::take_messages(&self.shard.server, &self.peer, body, &mut self.raft)
@@ -370,10 +381,14 @@ impl Session {
         let rtt = (clock::now() - self.pinged).max(1);
         self.peer.rtt.store(rtt, Relaxed);
         (self.pings, self.deadline) = (0, i64::MAX);
-        self.set_compression(rtt);
+        self.adapt(rtt);
     }
 
-    fn set_compression(&self, rtt: i64) {
+    /// Sets what depends on the round trip.
+    fn adapt(&self, rtt: i64) {
+        if self.routes.is_gateway {
+            return self.routes.measure(&self.peer.about().cluster.name);
+        }
         let options = self.shard.server.options.load();
         let ours = &options.cluster.compression;
         let theirs =
@@ -387,16 +402,17 @@ impl Session {
     fn on_timer(&mut self) -> Result<(), CloseReason> {
         let now = clock::now();
         let options = self.shard.server.options.load();
-        let (cluster, limits) = (&options.cluster, &options.limits);
+        let (cluster, limits) = (self.routes.options.load(), &options.limits);
         let or = |own: i64, all: i64| if own > 0 { own } else { all };
         let deadline = or(cluster.write_deadline_ns, limits.write_deadline_ns);
         if let Some(since) = self.link.out.blocked_since()
             && since.elapsed().as_nanos() as i64 > deadline
         {
             tracing::error!(
-                "{} - rid:{} - Route is slow: it took nothing for the write_deadline",
+                "{} - rid:{} - {} is slow: it took nothing for the write_deadline",
                 self.link.addr,
-                self.link.rid
+                self.link.rid,
+                self.link.kind()
             );
             return Err(CloseReason::SlowConsumerWriteDeadline);
         }
@@ -420,10 +436,10 @@ impl Session {
 }
 
 fn log_end(link: &Link, name: &str, reason: CloseReason) {
-    let (addr, rid) = (link.addr, link.rid);
+    let (addr, rid, kind) = (link.addr, link.rid, link.kind());
     if link.channel == Channel::Control {
-        tracing::info!("{addr} - rid:{rid} - Route to {name:?} closed: {reason}");
+        tracing::info!("{addr} - rid:{rid} - {kind} to {name:?} closed: {reason}");
     } else {
-        tracing::debug!("{addr} - rid:{rid} - Route connection to {name:?} closed: {reason}");
+        tracing::debug!("{addr} - rid:{rid} - {kind} connection to {name:?} closed: {reason}");
     }
 }

@@ -5,7 +5,7 @@ use super::peer::Peer;
 use crate::account::AccountState;
 use crate::clock;
 use crate::deliver::{Message, Origin, used_once};
-use crate::jetstream::api::place;
+use crate::jetstream::api::{self, place};
 use crate::jetstream::shell;
 use crate::leafnode::link::{Exit, FromLeaf, LeafInterest};
 use crate::server::Server;
@@ -16,9 +16,11 @@ use crate::trace::ingress;
 use bytes::Bytes;
 use gust_cluster::forward::{Call, Forward};
 use gust_cluster::frame::{self, Interest};
-use gust_cluster::msg::Msg;
+use gust_cluster::gateway::{API_GROUP, API_SUBJECTS};
+use gust_cluster::msg::{Gated, Msg};
 use gust_cluster::told::{Heard, split_leaf_queue};
 use gust_interest::{Announced, MatchCache};
+use gust_jetstream::api::subject::plain_subject;
 use gust_node::engine::Input;
 use hashbrown::HashMap;
 use std::sync::Arc;
@@ -81,10 +83,16 @@ impl Incoming {
 
 /// The way of an account to a peer that is up. A new one is told all there is first.
 pub fn way(server: &Server, peer: &Arc<Peer>, account: &Arc<AccountState>) -> Option<Arc<Way>> {
-    let permissions = server.routes.permissions.load_full();
+    let is_gateway = peer.control.gateway.is_some();
+    let permissions = server.routes.permissions.load_full().filter(|_| !is_gateway);
     let (way, is_new) = peer.way(&account.name, permissions)?;
     if is_new {
         account.tell(peer.number, &way);
+        if is_gateway && server.jetstream.get().is_some() {
+            let offer =
+                |s: &'static str| Announced { subject: s.as_bytes(), queue: API_GROUP, weight: 1 };
+            way.announce(&API_SUBJECTS.map(offer));
+        }
         way.open();
         if peer.is_closed() {
             account.tell_no_more(peer.number);
@@ -131,7 +139,8 @@ impl Traffic {
             let id = server.next_sub_id();
             of.way = Some(Arc::new(Subscription::to_server(id, way)));
         }
-        let permissions = server.routes.permissions.load();
+        let permissions =
+            server.routes.permissions.load_full().filter(|_| self.link.gateway.is_none());
         let may =
             |subject: &[u8]| permissions.as_ref().is_none_or(|p| p.can_subscribe(subject, b""));
         let entries = || interest.entries().filter(|one| may(one.subject));
@@ -158,7 +167,16 @@ impl Traffic {
         owner: Option<&Bytes>,
         more: bool,
     ) -> Option<()> {
-        let (msg, queues) = Msg::read(body)?;
+        let (mut msg, queues) = Msg::read(body)?;
+        let mut at_home = None;
+        if let Some(abroad) = &self.link.gateway {
+            // Its gates stand before the streams of its own cluster.
+            msg.gated = Gated::default();
+            at_home = plain_subject(msg.to, &abroad.domain).filter(|_| msg.is_request);
+            if let Some(plain) = &at_home {
+                (msg.to, msg.subject) = (plain, plain);
+            }
+        }
         let of = self.accounts.get_mut(msg.account as usize)?;
         let size = (msg.headers.len() + msg.payload.len()) as u64;
         add(&shard.stats.in_route_msgs, 1);
@@ -169,7 +187,7 @@ impl Traffic {
         let name = || self.peer.about().name().to_owned();
         let trace = match msg.headers {
             [] => None,
-            _ => ingress::of_peer(shard, &of.account, &msg, self.link.rid, name),
+            _ => ingress::of_peer(shard, &of.account, &msg, &self.link, name),
         };
         let leaf = FromLeaf { origin: msg.leaf, ..FromLeaf::default() };
         let message = Message {
@@ -180,6 +198,9 @@ impl Traffic {
             streamed: more && msg.reply.is_empty(),
             ..Message::new(msg.subject, msg.reply, msg.headers, msg.payload)
         };
+        if at_home.is_some() && { queues }.any(|queue| queue == API_GROUP) {
+            api::request(&shard.this()?, &of.account, message.to_owned_message(), None);
+        }
         let origin = Origin::Peer {
             is_request: msg.is_request,
             schedules_elsewhere: msg.schedules_elsewhere,

@@ -9,7 +9,9 @@ use crate::account::AccountState;
 use crate::client::Client;
 use crate::deliver::{Delivered, Message, Origin, OwnedMessage, Receiver, is_request};
 use crate::exchange::crossing;
-use crate::monitor::{accountz, connz, healthz, jsz, leafz, raftz, subsz, topology, varz};
+use crate::monitor::{
+    accountz, connz, gatewayz, healthz, jsz, leafz, raftz, subsz, topology, varz,
+};
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
@@ -328,7 +330,7 @@ async fn of_server(server: &Arc<Server>, name: &str, o: &Value) -> Option<Answer
         "SUBSZ" => subsz::subsz(server, &request::subsz(o)).into(),
         "ACCOUNTZ" => accountz::accountz(server, text(o, "account")).into(),
         "ROUTEZ" => Answer::Data(topology::routez(server, topology::Subs::from_json(o))),
-        "GATEWAYZ" => Answer::Data(topology::gatewayz(server)),
+        "GATEWAYZ" => Answer::Data(gatewayz::gatewayz(server, &gatewayz::Options::from_json(o))),
         "LEAFZ" => Answer::Data(leafz::leafz(
             server,
             text(o, "account"),

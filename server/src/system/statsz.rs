@@ -55,6 +55,8 @@ struct Stats {
     stalled_clients: u64,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     routes: Vec<RouteStat>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    gateways: Vec<Value>,
     /// Servers known, this one included: how many answers to a PING to expect.
     active_servers: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -140,7 +142,8 @@ pub async fn statsz(server: &Arc<Server>) -> Statsz {
             stale_connection_stats: by_kind(stale),
             stalled_clients: s.stalled_clients.load(Relaxed),
             routes: routes(server),
-            active_servers: 1 + server.routes.peers().iter().filter(|p| p.is_up()).count() as u64,
+            gateways: crate::monitor::gatewayz::stats(server),
+            active_servers: 1 + server.others() as u64,
             jetstream: jetstream(server).await,
             gomaxprocs: server.shard_count(),
         },

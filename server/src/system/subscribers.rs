@@ -21,7 +21,7 @@ pub async fn debug(server: &Arc<Server>, account: &AccountState, request: &[u8])
     let request = String::from_utf8_lossy(request);
     let mut words = request.split_whitespace();
     let (subject, queue) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let others = server.routes.peers().iter().filter(|peer| peer.is_up()).count();
+    let others = server.others();
     let here = count(account, subject, queue);
     if others == 0 {
         return here;

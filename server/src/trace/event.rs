@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 pub const CLIENT: u8 = 0;
 /// The same of a route.
 pub const ROUTE: u8 = 1;
+/// A server of another cluster.
+pub const GATEWAY: u8 = 2;
 /// The same of a leafnode connection.
 pub const LEAFNODE: u8 = 4;
 

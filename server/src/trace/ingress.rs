@@ -1,10 +1,11 @@
 //! Whether a published message is traced.
 
-use super::event::{CLIENT, Happened, LEAFNODE, ROUTE, Request};
+use super::event::{CLIENT, GATEWAY, Happened, LEAFNODE, ROUTE, Request};
 use super::record::Trace;
 use super::{DEST, DISABLED, Destination, Encoding, HOP, ONLY, ORIGIN, untold};
 use crate::account::AccountState;
 use crate::client::session::Session;
+use crate::route::link::Link;
 use crate::shard::Shard;
 use crate::shard::mailbox::Mail;
 use bytes::Bytes;
@@ -131,7 +132,7 @@ pub fn of_peer(
     shard: &Shard,
     account: &Arc<AccountState>,
     msg: &Msg<'_>,
-    cid: u64,
+    link: &Link,
     name: impl FnOnce() -> String,
 ) -> Option<Arc<Trace>> {
     if !mentions(msg.headers, HOP) {
@@ -153,8 +154,8 @@ pub fn of_peer(
         return None;
     }
     let came = Happened::Ingress {
-        kind: ROUTE,
-        cid,
+        kind: if link.gateway.is_some() { GATEWAY } else { ROUTE },
+        cid: link.rid,
         name: name(),
         acc: account.name.clone(),
         subj: text(msg.subject),

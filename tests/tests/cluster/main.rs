@@ -11,6 +11,7 @@ mod copies;
 mod delivery;
 mod doctor;
 mod faults;
+mod gateways;
 mod leaders;
 mod leafnodes;
 mod members;

@@ -10,7 +10,7 @@ use std::process::Command;
 
 /// An authority `<name>-ca.pem`, and a certificate `<name>.pem` it signed for 127.0.0.1,
 /// which ends with the year before `year`.
-fn certify(dir: &Path, name: &str, year: i32) {
+pub fn certify(dir: &Path, name: &str, year: i32) {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().unwrap();
@@ -29,7 +29,7 @@ fn certify(dir: &Path, name: &str, year: i32) {
     write(".key", key.serialize_pem());
 }
 
-fn tls(dir: &Path, name: &str, ca: &str) -> String {
+pub fn tls(dir: &Path, name: &str, ca: &str) -> String {
     let file = |end: &str| dir.join(end).display().to_string();
     format!(
         "cluster {{ tls {{ cert_file: {:?}, key_file: {:?}, ca_file: {:?} }} }}",
@@ -39,7 +39,7 @@ fn tls(dir: &Path, name: &str, ca: &str) -> String {
     )
 }
 
-fn says(server: &Server, part: &str) {
+pub fn says(server: &Server, part: &str) {
     until(|| format!("{part:?} in the log:\n{}", server.log()), || server.log().contains(part));
 }
 

@@ -68,32 +68,27 @@ fn files_of_tls_are_read_by_every_check() {
 /// Clusters that are not let in are no detail of the log.
 #[tokio::test]
 async fn links_that_are_missing_are_told_everywhere() {
-    for (name, block) in [
-        ("gateway", "gateway { name: A, port: 7222 }"),
-        ("gateway", "gateway { name: A, listen: \"127.0.0.1:7222\" }"),
-    ] {
-        let text = format!("server_name: s\njetstream: enabled\n{block}\n");
-        let told = format!("{name} is configured, but this version");
-        let server = configured(&text);
-        let (status, body) = get(&server, "/healthz");
-        assert!(status == 503 && body.contains(&told), "{body}");
-        assert_eq!(get(&server, "/healthz?js-server-only=true").0, 200);
-        assert!(server.log().contains(&format!("[ERR] {told}")));
+    let (name, block) = ("gateway", "gateway { gateways: [{ name: B, url: \"nats://b:1\" }] }");
+    let text = format!("server_name: s\njetstream: enabled\n{block}\n");
+    let told = format!("{name} is configured, but without");
+    let server = configured(&text);
+    let (status, body) = get(&server, "/healthz");
+    assert!(status == 503 && body.contains(&told), "{body}");
+    assert_eq!(get(&server, "/healthz?js-server-only=true").0, 200);
+    assert!(server.log().contains(&format!("[ERR] {told}")));
 
-        let file = server.dir().join("server.conf");
-        let file = file.to_str().unwrap();
-        let checked = run(&["-t", "-c", file]);
-        assert_eq!(checked.status.code(), Some(0));
-        assert!(stderr(&checked).contains(&told), "{}", stderr(&checked));
+    let file = server.dir().join("server.conf");
+    let file = file.to_str().unwrap();
+    let checked = run(&["-t", "-c", file]);
+    assert_eq!(checked.status.code(), Some(0));
+    assert!(stderr(&checked).contains(&told), "{}", stderr(&checked));
 
-        let mut plain = configured("server_name: s\njetstream: enabled\n");
-        let before = plain.dir().join("server.conf");
-        let planned =
-            Command::new(binary()).args(["config", "diff"]).arg(before).arg(file).output();
-        let planned = planned.unwrap();
-        assert!(String::from_utf8_lossy(&planned.stdout).contains(&told), "{planned:?}");
-        let said = reload(&mut plain, &text).await;
-        assert!(said.contains("Failed to reload") && said.contains(&told), "{said}");
-        assert_eq!(get(&plain, "/healthz").0, 200, "nothing was changed");
-    }
+    let mut plain = configured("server_name: s\njetstream: enabled\n");
+    let before = plain.dir().join("server.conf");
+    let planned = Command::new(binary()).args(["config", "diff"]).arg(before).arg(file).output();
+    let planned = planned.unwrap();
+    assert!(String::from_utf8_lossy(&planned.stdout).contains(&told), "{planned:?}");
+    let said = reload(&mut plain, &text).await;
+    assert!(said.contains("Failed to reload") && said.contains(&told), "{said}");
+    assert_eq!(get(&plain, "/healthz").0, 200, "nothing was changed");
 }

@@ -159,7 +159,7 @@ fn health_needs_jetstream_only_where_it_is_configured() {
 /// are not there.
 #[tokio::test]
 async fn a_server_that_was_to_have_others_is_not_healthy_alone() {
-    let links = [("gateway", "gateway { name: C, listen: \"127.0.0.1:-1\" }")];
+    let links = [("gateway", "gateway { gateways: [{ name: B, url: \"nats://b:1\" }] }")];
     for (name, text) in links {
         let server = configured(text);
         let client = connect(&server).await;

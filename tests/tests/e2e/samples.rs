@@ -35,10 +35,11 @@ const SAMPLES: [(&str, &[&str], &[&str]); 12] = [
     ("proxy.conf", &[ADMIN], &[USER, NOBODY]),
 ];
 
-const ELSEWHERE: [&str; 14] = [
+const ELSEWHERE: [&str; 15] = [
     "cluster.conf",
     "console.conf",
     "full.conf",
+    "gateway.conf",
     "leafnodes-edge.conf",
     "leafnodes-hub.conf",
     "mqtt.conf",

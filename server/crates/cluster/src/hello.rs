@@ -11,6 +11,7 @@
 //! of their session, which the acceptor gives out. Unknown members are ignored. Limit: a
 //! line has at most [`MAX_LINE`] bytes.
 
+use crate::gateway::{self, Gateway};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -88,6 +89,9 @@ pub struct Gust {
     /// Whose store it has, hexadecimal; empty without one.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub node: String,
+    /// Its gateway block, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Gateway>,
     /// What streams can ask for.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
@@ -260,6 +264,9 @@ pub enum Refusal {
         /// Cluster of the other.
         their_cluster: String,
     },
+    /// Two clusters cannot be joined, for this reason.
+    #[error("{0}")]
+    Gateway(String),
     /// The name is taken.
     #[error(
         "two servers are called {name:?}, {first} and {second}: give each server of a cluster a \
@@ -418,7 +425,12 @@ impl About {
         if self.server_name.is_empty() { &self.server_id } else { &self.server_name }
     }
 
-    /// Whether `self` and a peer can be in one cluster, and its name then.
+    /// What it says of its gateways, if it says so on one.
+    pub fn as_gateway(&self) -> Option<&Gateway> {
+        self.gust.as_ref()?.gateway.as_ref().filter(|gateway| gateway.is_this)
+    }
+
+    /// Whether `self` and a peer can be connected, and the name of the cluster of `self` then.
     pub fn fits(&self, peer: &About) -> Result<ClusterName, Refusal> {
         let (ours, theirs) = (self.name().to_owned(), peer.name().to_owned());
         if peer.server_id == self.server_id {
@@ -427,6 +439,9 @@ impl About {
         let speaks = peer.gust.as_ref().map_or([0, 0], |g| g.proto);
         if speaks[0] > PROTOCOLS[1] || speaks[1] < PROTOCOLS[0] {
             return Err(Refusal::Protocol { ours, theirs, theirs_speaks: speaks });
+        }
+        if self.as_gateway().or(peer.as_gateway()).is_some() {
+            return gateway::fit(self, peer).map(|()| self.cluster.clone());
         }
         let Some(cluster) = self.cluster.join(&peer.cluster) else {
             let our_cluster = self.cluster.name.clone();
@@ -440,7 +455,8 @@ impl About {
     /// Refuses a peer with the name or the store of this server.
     pub fn is_another(&self, peer: &About) -> Result<(), Refusal> {
         let store = |about: &About| about.gust.as_ref().map_or(String::new(), |g| g.node.clone());
-        if self.server_id == peer.server_id {
+        // Names and stores are a matter of each cluster.
+        if self.server_id == peer.server_id || self.as_gateway().is_some() {
             return Ok(());
         }
         if self.name() != peer.name() {

@@ -13,6 +13,7 @@ pub mod doctor;
 pub mod forward;
 pub mod found;
 pub mod frame;
+pub mod gateway;
 pub mod group;
 pub mod hello;
 pub mod history;

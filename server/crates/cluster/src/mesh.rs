@@ -36,7 +36,9 @@ pub struct Peers {
 pub struct Known {
     /// Its id.
     pub id: String,
-    /// Its route port, `host:port`.
+    /// The name of its cluster.
+    pub cluster: String,
+    /// Its route port or, between clusters, its gateway port: `host:port`.
     pub route: String,
 }
 
@@ -262,9 +264,18 @@ impl Mesh {
 
     /// Whom this server is connected to, for all of them.
     pub fn connected(&self) -> Vec<Known> {
-        let known =
-            |(id, peer): (&String, &Peer)| Known { id: id.clone(), route: peer.route.clone() };
+        let known = |(id, peer): (&String, &Peer)| Known {
+            id: id.clone(),
+            cluster: peer.about.cluster.name.clone(),
+            route: peer.route.clone(),
+        };
         self.peers.iter().map(known).collect()
+    }
+
+    /// Addresses that are tried, because they lead to no connected server.
+    pub fn unreached(&self) -> BTreeSet<String> {
+        let open = self.goals.values().filter(|attempt| !self.is_connected(&attempt.leads_to));
+        open.map(|attempt| attempt.address.clone()).collect()
     }
 
     /// What the connected servers say of themselves.
@@ -318,7 +329,8 @@ mod tests {
     }
 
     fn news(of: &str, connected: &[&str]) -> Peers {
-        let known = |id: &&str| Known { id: id.to_string(), route: format!("{id}:1") };
+        let known =
+            |id: &&str| Known { id: id.to_string(), route: format!("{id}:1"), ..Known::default() };
         Peers { about: about(of), connected: connected.iter().map(known).collect() }
     }
 

@@ -18,14 +18,19 @@ pub trait Receivers<S> {
     /// Whether another server can be sent to now.
     fn reaches(&mut self, to: &S) -> bool;
 
+    /// How far the cluster of another server is; 0: it is this one.
+    fn distance(&self, _to: &S) -> u64 {
+        0
+    }
+
     /// Sends it to another server, for its plain subscriptions and for one member of each
     /// of `queues`.
     fn there<'q>(&mut self, to: &S, plain: bool, queues: impl Iterator<Item = &'q [u8]> + Clone);
 }
 
 /// Takes a message to all that `found` names or, if `only` is not empty, to one member of
-/// that group alone. Members are equally likely wherever they are. Allocates nothing unless
-/// many groups are served elsewhere.
+/// that group alone. Members are equally likely wherever they are in the nearest cluster that has
+/// some. Allocates nothing unless many groups are served elsewhere.
 #[inline]
 pub fn deliver<S>(
     found: &MatchResult<S>,
@@ -45,6 +50,8 @@ pub fn deliver<S>(
         }
         if group.remote.is_empty() {
             serve(group, random(), to);
+        } else if group.remote.iter().any(|m| to.distance(&m.value) > 0) {
+            elsewhere.extend(choose_nearest(group, &random, to));
         } else if let Some(picked) = choose(group, &random, to) {
             elsewhere.push(picked);
         }
@@ -111,6 +118,33 @@ fn choose<'a, S>(
         serve(group, random(), to);
     }
     None
+}
+
+/// As [`choose`] for a group with members in other clusters.
+fn choose_nearest<'a, S>(
+    group: &'a QueueMatch<S>,
+    random: &impl Fn() -> u64,
+    to: &mut impl Receivers<S>,
+) -> Option<Picked<'a, S>> {
+    let reached = group
+        .remote
+        .iter()
+        .filter_map(|m| to.reaches(&m.value).then(|| (to.distance(&m.value), m)));
+    let mut servers: SmallVec<[_; 16]> = reached.collect();
+    let nearest = servers.iter().map(|(distance, _)| *distance).min();
+    servers.retain(|(distance, _)| Some(*distance) == nearest);
+    let here = group.members.len() as u64;
+    let there: u64 = servers.iter().map(|(_, m)| u64::from(m.weight)).sum();
+    let below = |n: u64| ((u128::from(random()) * u128::from(n)) >> 64) as u64;
+    if (nearest != Some(0) || below(here + there) < here) && serve(group, random(), to) {
+        return None;
+    }
+    let (at, mut sum) = (below(there), 0);
+    let (_, m) = servers.into_iter().find(|(_, m)| {
+        sum += u64::from(m.weight);
+        sum > at
+    })?;
+    Some(Picked { server: m.server, value: &m.value, queue: &group.name })
 }
 
 /// One copy to each server.

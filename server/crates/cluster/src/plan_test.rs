@@ -112,3 +112,40 @@ fn whoever_can_take_it_does() {
     assert!(serve_queue(&found, b"q", 0, &mut seen) && !serve_queue(&found, b"x", 0, &mut seen));
     assert_eq!(seen.here, [2]);
 }
+
+/// Servers are their distance; that at 5 is not reached.
+struct Abroad(Vec<u64>);
+
+impl Receivers<u64> for Abroad {
+    fn here(&mut self, _: &u64) -> bool {
+        false
+    }
+
+    fn reaches(&mut self, to: &u64) -> bool {
+        *to != 5
+    }
+
+    fn distance(&self, to: &u64) -> u64 {
+        *to
+    }
+
+    fn there<'q>(&mut self, to: &u64, _: bool, _: impl Iterator<Item = &'q [u8]> + Clone) {
+        self.0.push(*to);
+    }
+}
+
+#[test]
+fn a_group_is_served_in_the_nearest_cluster_that_is_reached() {
+    for (servers, nearest) in [([30, 0, 10], 0), ([30, 10, 20], 10), ([5, 30, 20], 20)] {
+        let (mut list, mut found) = (Sublist::default(), MatchResult::default());
+        for server in servers {
+            list.announce(server, &Announced { subject: b"a", queue: b"q", weight: 2 }, &server);
+        }
+        list.matches(b"a", &mut found);
+        let mut to = Abroad(Vec::new());
+        for random in [0, u64::MAX / 2, u64::MAX] {
+            deliver(&found, b"", || random, &mut to);
+        }
+        assert_eq!(to.0, [nearest; 3]);
+    }
+}

@@ -47,7 +47,9 @@ pub fn deliver<S, E: Exits<S>>(
         }
     }
     for group in found.queues.iter().filter(|group| serves(&group.name)) {
-        let mut cluster = InCluster { to: &mut *to, took: false, exit: None };
+        let mut of_group = members.iter().filter(|member| E::group(member).0 == group.name);
+        let stays = of_group.any(|member| to.distance(member) == 0 && to.reaches(member));
+        let mut cluster = InCluster { to: &mut *to, stays, took: false, exit: None };
         plan::deliver(found, &group.name, &random, &mut cluster);
         let picked = |server: &&S| Some(E::exit(server)) == cluster.exit;
         let server = group.remote.iter().map(|server| &server.value).find(picked);
@@ -60,7 +62,11 @@ pub fn deliver<S, E: Exits<S>>(
         members.retain(|member| to.reaches(member));
         members.sort_unstable_by_key(|member| E::group(*member).0);
         for group in members.chunk_by(|a, b| E::group(a).0 == E::group(b).0) {
-            let picked = by_weight(group, |member| E::group(member).1, random());
+            let far: SmallVec<[_; 4]> = group.iter().map(|m| (to.distance(m), *m)).collect();
+            let least = far.iter().map(|(distance, _)| *distance).min();
+            let nearest: SmallVec<[_; 4]> =
+                far.iter().filter(|m| Some(m.0) == least).map(|m| m.1).collect();
+            let picked = by_weight(&nearest, |member| E::group(member).1, random());
             copies.extend(picked.map(|member| (member, E::group(member).0)));
         }
     }
@@ -86,6 +92,8 @@ fn by_weight<'a, S>(all: &[&'a S], weight: impl Fn(&S) -> u32, random: u64) -> O
 /// Notes what the cluster's plan makes of one group, and sends nothing to other servers.
 struct InCluster<'a, S, E: Exits<S>> {
     to: &'a mut E,
+    /// The group has members behind this cluster's leafnodes, which come before other clusters.
+    stays: bool,
     took: bool,
     exit: Option<E::Exit>,
 }
@@ -101,7 +109,11 @@ impl<S, E: Exits<S>> Receivers<S> for InCluster<'_, S, E> {
     }
 
     fn reaches(&mut self, to: &S) -> bool {
-        self.to.reaches(to)
+        !(self.stays && self.distance(to) > 0) && self.to.reaches(to)
+    }
+
+    fn distance(&self, to: &S) -> u64 {
+        self.to.distance(to)
     }
 
     fn there<'q>(&mut self, to: &S, _: bool, _: impl Iterator<Item = &'q [u8]> + Clone) {

@@ -45,6 +45,8 @@ pub struct Stores {
     pub disk: Arc<dyn Disk>,
     /// JetStream domain of all streams, or empty.
     pub domain: String,
+    /// Ack subjects name the domain, as they must where other domains hear them.
+    pub ack_v2: bool,
     /// How their files are laid out; `None`: each by its limits. For tests, which make
     /// small ones.
     pub layout: Option<FileOptions>,
@@ -102,7 +104,7 @@ pub fn understood(config: &StreamConfig) -> Result<(), String> {
 impl Stores {
     /// Those on `disk`.
     pub fn new(disk: Arc<dyn Disk>, domain: String, layout: Option<FileOptions>) -> Self {
-        Self { disk, domain, layout, upper: Arc::default() }
+        Self { disk, domain, ack_v2: false, layout, upper: Arc::default() }
     }
 
     pub(crate) fn options(&self, group: u64, config: &StreamConfig) -> FileOptions {
@@ -115,7 +117,7 @@ impl Stores {
 
     fn identity(&self, account: &str, created: Nanos) -> Identity {
         let (account, domain) = (account.to_owned(), self.domain.clone());
-        Identity { account, domain, created, ack_v2: false }
+        Identity { account, domain, created, ack_v2: self.ack_v2 }
     }
 
     /// Opens the files of a stream that was created before; one that has none yet gets

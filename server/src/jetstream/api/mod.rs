@@ -53,6 +53,9 @@ pub use surroundings::reserved;
 /// How long a change may wait for a log that has no room.
 const STUCK: Duration = Duration::from_secs(2);
 
+/// How long a request waits for somebody to listen to its answer.
+const INBOX_WAIT: Duration = Duration::from_secs(1);
+
 /// One request with what it may use.
 #[derive(Clone)]
 pub struct Request {
@@ -147,6 +150,7 @@ impl Request {
         if only_reads(&endpoint) && !self.is_awaited() {
             return;
         }
+        self.await_inbox().await;
         let result = match self.is_served_here(&endpoint).await {
             Ok(true) => self.dispatch(&endpoint).await,
             Ok(false) => None,
@@ -179,6 +183,19 @@ impl Request {
         }
         if counted {
             self.audit(&body);
+        }
+    }
+
+    /// A request from another cluster that was sent on within this one can overtake the news of its
+    /// inbox, which come here directly.
+    async fn await_inbox(&self) {
+        let reply = &self.message.reply;
+        if !self.server().gateways.is_on || self.journey.from.0 == 0 || reply.is_empty() {
+            return;
+        }
+        let begun = Instant::now();
+        while !self.account.interest.read().has_interest(reply) && begun.elapsed() < INBOX_WAIT {
+            tokio::time::sleep(Duration::from_millis(2)).await;
         }
     }
 
