@@ -21,7 +21,7 @@ export default async function api() {
     await ask("POST", "accounts/default/publish", { subject: "S", text: "{}", wait_for_ack: true });
     await check("the shell is at most 10 requests and 150 KiB", async () => {
       const read = async (address) => (await fetch(server.site + address)).text();
-      const files = ["/", ...[...(await read("/")).matchAll(/(?:href|src)="(\/[^"]+)"/g)].map((found) => found[1])];
+      const files = ["/", ...[...(await read("/")).matchAll(/<(?:link|script) [^>]*(?:href|src)="(\/[^"]+)"/g)].map((found) => found[1])];
       const size = (await Promise.all(files.map(read))).reduce((sum, text) => sum + gzipSync(text).length, 0);
       console.log(`   ${files.length} requests, ${Math.round(size / 1024)} KiB`);
       equal([files.length > 5, files.length <= 10, size <= 150 * 1024], [true, true, true]);

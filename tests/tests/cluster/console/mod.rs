@@ -117,6 +117,6 @@ impl Client {
     }
 
     fn is_cut(&mut self) {
-        world::until(|| "the connection is closed".into(), || self.say("").is_empty());
+        eventually("the connection is closed", || self.say("").is_empty().then_some(()).ok_or(json!("open")));
     }
 }
