@@ -52,7 +52,7 @@ pub(crate) enum Question {
     News(String, api::events::Seen),
     /// Takes these sessions in, and tells its own.
     Sessions(Vec<Session>),
-    /// Answers when this revision of the state is in force.
+    /// Puts this revision of the state in force, and says whether it is.
     Apply(u64),
     /// Whether this is the digest of its set-up token.
     Setup([u8; 32]),
@@ -116,11 +116,17 @@ impl Plane {
             Question::Sessions(theirs) => encode(&self.sessions.merge(theirs)),
             Question::Apply(revision) => {
                 let begun = Instant::now();
-                while self.store.state().revision < *revision && begun.elapsed() < GATHER {
+                let follows = self.control.system()["jetstream"]["enabled"] == true;
+                while follows && self.store.state().revision < *revision && begun.elapsed() < GATHER
+                {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }
                 self.control.apply().await;
-                encode(&())
+                let own = self.control.nodes().into_iter().next().unwrap_or_default();
+                encode(
+                    &(own["revision"].as_u64() >= Some(*revision)
+                        && own["accounts_fault"].is_null()),
+                )
             }
             Question::Setup(digest) => {
                 encode(&(self.setup().and_then(|t| crate::session::digest(&t)) == Some(*digest)))
@@ -165,7 +171,7 @@ impl Plane {
         f: impl Fn(&mut State) -> Result<T, Problem>,
     ) -> Result<T, Problem> {
         let result = self.store.change(f).await?;
-        self.ask_all::<()>(Question::Apply(self.store.state().revision)).await;
+        self.ask_all::<bool>(Question::Apply(self.store.state().revision)).await;
         Ok(result)
     }
 
@@ -218,7 +224,9 @@ impl Plane {
             let (own, (others, partial)) = tokio::join!(self.control.streams(), others);
             let told = others.into_iter().flat_map(|(_, streams)| streams).chain(own);
             let mut all: Vec<StreamFacts> = told.chain(self.control.registered()).collect();
-            all.retain(|s| s.name != crate::reconcile::SELF_TEST);
+            if self.store.state().runtime.running().is_some() {
+                all.retain(|s| !crate::reconcile::is_self_test(s));
+            }
             all.sort_by(|a, b| {
                 (&a.account, &a.name, a.leader.is_none()).cmp(&(
                     &b.account,

@@ -130,6 +130,11 @@ impl Problem {
         self
     }
 
+    /// Whether the change may still be made.
+    pub fn is_undecided(&self) -> bool {
+        self.kind == Kind::NoQuorum && self.retry_after_s.is_none()
+    }
+
     /// The reason.
     pub fn detail(&self) -> &str {
         &self.detail

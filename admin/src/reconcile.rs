@@ -4,7 +4,7 @@
 //! all have, and say what is missing.
 
 use crate::api::jetstream::{request, stream_names};
-use crate::control::Message;
+use crate::control::{Message, StreamFacts};
 use crate::plane::Plane;
 use crate::problem::Problem;
 use crate::runtime::{Change, Operation, Step};
@@ -14,13 +14,17 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The stream of the self-test. Lists leave it out.
-pub const SELF_TEST: &str = "GUST_SELF_TEST";
+/// Name and description of the stream of the self-test.
+const SELF_TEST: &str = "GUST_SELF_TEST";
+const ABOUT: &str = "Made and deleted by the self-test of the console";
 const TICK: Duration = Duration::from_millis(100);
 /// Pause before a step that did not get through is tried again.
 const AGAIN: Duration = Duration::from_millis(400);
 /// How long trouble may last that an election or a restart would explain.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// After so long a step says what it is at, ns.
+const SLOW: i64 = 15 * crate::time::SECOND;
 
 /// Why a step is not done.
 enum Halt {
@@ -28,6 +32,8 @@ enum Halt {
     Wait(String),
     /// It is under way.
     Busy,
+    /// The same, and worth telling if it lasts.
+    Slow(String),
     /// It may pass.
     Trouble(String),
     /// It will not.
@@ -59,7 +65,10 @@ pub async fn run(plane: Arc<Plane>) {
         match result {
             Ok(()) => new.done.push(now()),
             Err(Halt::Wait(why)) => new.waiting = Some(why),
-            Err(Halt::Busy) => {}
+            Err(Halt::Slow(why)) if now() - old.done.last().unwrap_or(&old.started) > SLOW => {
+                new.waiting = Some(why)
+            }
+            Err(Halt::Busy | Halt::Slow(_)) => {}
             Err(Halt::Trouble(_)) if untroubled.elapsed() < PATIENCE => {}
             Err(Halt::Trouble(why) | Halt::Failure(why)) => new.error = Some(why),
         }
@@ -154,7 +163,7 @@ fn check(step: Step, nodes: &[Value], replicas: usize) -> Result<(), Halt> {
 /// Gives the streams that follow the cluster's number of replicas that number.
 async fn scale(plane: &Plane, replicas: usize) -> Result<(), Halt> {
     let snapshot = plane.look().await;
-    let mut is_done = true;
+    let mut open = None;
     for s in
         snapshot.streams.iter().map(|row| &row.facts).filter(|s| s.follows_default && !s.sealed)
     {
@@ -170,9 +179,11 @@ async fn scale(plane: &Plane, replicas: usize) -> Result<(), Halt> {
                 .map_err(named)?;
             plane.tracker.forget();
         }
-        is_done &= !s.is_moving && s.peers.len() == replicas;
+        if s.is_moving || s.peers.len() != replicas {
+            open.get_or_insert_with(|| format!("Stream {name} in {account} does not have its {replicas} replicas yet. Cluster shows how far they are, Alerts what holds them up"));
+        }
     }
-    if is_done { Ok(()) } else { Err(Halt::Busy) }
+    open.map_or(Ok(()), |why| Err(Halt::Slow(why)))
 }
 
 async fn log_in(plane: &Plane, state: &State) -> Result<(), Halt> {
@@ -195,16 +206,35 @@ async fn log_in(plane: &Plane, state: &State) -> Result<(), Halt> {
     })
 }
 
+/// Whether it is the stream of the self-test, which lists leave out while an operation runs.
+pub fn is_self_test(s: &StreamFacts) -> bool {
+    s.name == SELF_TEST
+        && s.description == ABOUT
+        && ["$G", DEFAULT_ACCOUNT].contains(&s.account.as_str())
+}
+
+/// Deletes what an interrupted self-test has left.
+async fn clean_up(plane: &Plane) -> Result<(), Problem> {
+    for s in plane.control.registered().into_iter().filter(is_self_test) {
+        request(plane, &s.account, &format!("STREAM.DELETE.{SELF_TEST}"), &Value::Null).await?;
+    }
+    Ok(())
+}
+
 async fn round_trip(plane: &Plane, replicas: usize) -> Result<(), Halt> {
     // Where no client is, it meets no limits and no subjects of others.
     let has_global = plane.control.accounts(Some("$G")).iter().any(|a| a.jetstream);
     let account = if has_global { "$G" } else { DEFAULT_ACCOUNT };
     let [create, get, delete] =
         ["CREATE", "MSG.GET", "DELETE"].map(|verb| format!("STREAM.{verb}.{SELF_TEST}"));
-    // An attempt that was interrupted has left one.
-    let _ = request(plane, account, &delete, &Value::Null).await;
-    request(plane, account, &create, &json!({ "name": SELF_TEST, "num_replicas": replicas }))
-        .await?;
+    clean_up(plane).await?;
+    request(
+        plane,
+        account,
+        &create,
+        &json!({ "name": SELF_TEST, "description": ABOUT, "num_replicas": replicas }),
+    )
+    .await?;
     let text = now().to_string();
     let message =
         Message { subject: SELF_TEST.into(), payload: text.clone().into(), ..Message::default() };
@@ -222,7 +252,9 @@ async fn round_trip(plane: &Plane, replicas: usize) -> Result<(), Halt> {
 
 async fn delete_streams(plane: &Plane) -> Result<(), Halt> {
     let mut is_done = true;
-    for account in plane.control.accounts(None).iter().filter(|a| a.jetstream) {
+    clean_up(plane).await?;
+    // Accounts of a file stay, and so do their streams.
+    for account in plane.control.accounts(None).iter().filter(|a| a.source == "managed") {
         for name in stream_names(plane, &account.name) {
             // Another leader may have finished this, and messaging be enabled again.
             let is_wanted =

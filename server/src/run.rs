@@ -65,6 +65,9 @@ fn complain(program: &str, text: &str) -> ExitCode {
 fn serve(program: &str, cli: &CliOptions, loaded: Loaded, log: &Log) -> Result<ExitCode, String> {
     handles::raise_limit();
     let Loaded { options, digest, mut warnings } = loaded;
+    if cli.flags.serve.is_none() {
+        crate::managed::node::keep_off(&options)?;
+    }
     let now = clock::wall() / 1_000_000_000;
     let built = AccountSet::build(&options, None, now, jiff::tz::TimeZone::system())
         .map_err(|e| e.to_string())?;

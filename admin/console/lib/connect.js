@@ -42,7 +42,7 @@ export function ReadIt({ account, stream, consumer }) {
   const way = useData(at`accounts/${account}/connection`, {}, 0).data;
   if (!way) return null;
   const code = way.examples[0].code.replace(/sub '.*'$/, () => `consumer next ${inShell(stream)} ${inShell(consumer)}`);
-  return html`<section class="cell"><div class="cell-h"><h2>Read a message</h2></div>
+  return html`<section class="cell wraps"><div class="cell-h"><h2>Read a message</h2></div>
     <${Snippet} code=${code} quote=${inShell} reveal=${revealer(account, way)} what="command" /></section>`;
 }
 

@@ -35,8 +35,13 @@ function Template({ body }) {
     </div>`}`;
 }
 
+/** A node that was not reached still takes the passwords it knew. */
+const warnOfAbsent = (answer) => answer?.partial.length > 0 && toast(`Not in force on ${answer.partial.join(", ")} yet`,
+  "Until that node is in touch again it goes by the passwords it knew.", "bad");
+
 /** Tells of a credential that was made or changed, with its password if the server generated one. */
-export function announce({ username, password, revealable }) {
+export function announce({ username, password, revealable, partial }) {
+  warnOfAbsent({ partial });
   if (!password) {
     toast(`${username} is ready`);
     return;
@@ -87,7 +92,7 @@ function endOverlap(c, changed) {
     body: `Clients that logged in with it are disconnected. ${used ? `The last log-in with it: ${ago(used)}, from ${by}.`
       : "Nobody has logged in with it since the nodes started."}`,
     onYes: async () => {
-      await call("POST", `${pathOf(c)}/actions/revoke`, { body: { previous_only: true } });
+      warnOfAbsent(await call("POST", `${pathOf(c)}/actions/revoke`, { body: { previous_only: true } }));
       changed();
       toast("Only the new password works now");
     },
@@ -99,7 +104,7 @@ const end = (c, verb, changed) => ask({
   body: "Its passwords stop working on all nodes, and its clients are disconnected.",
   onYes: async () => {
     const request = verb === "Delete" ? ["DELETE", pathOf(c)] : ["POST", `${pathOf(c)}/actions/revoke`];
-    await call(...request, { query: { confirm: c.username } });
+    warnOfAbsent(await call(...request, { query: { confirm: c.username } }));
     changed();
     toast(`${c.username} is ${verb.toLowerCase()}d`);
   },

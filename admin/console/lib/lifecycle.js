@@ -41,7 +41,8 @@ export function Lifecycle() {
   const [title, text] = it.error
     ? [`A step failed: ${step.title}`, "Mend what the line below names, then retry. Steps that are done stay done."]
     : it.waiting_for
-      ? [step.id === "nodes" ? "Waiting for nodes" : "Something is in the way", `${it.waiting_for}. It goes on by itself.`]
+      ? [{ nodes: "Waiting for nodes", replicas: "Streams are being copied" }[step.id] ?? "Something is in the way",
+        `${it.waiting_for}. It goes on by itself.`]
       : [TITLES[it.kind], "You can leave this page. It goes on, also if a node restarts."];
   return html`<section class="sheet life" aria-label="Progress">
     <div class="cell"><${Phase} of=${it.phase} /><h2 aria-live="polite">${title}</h2><p>${text}</p>

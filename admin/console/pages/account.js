@@ -47,6 +47,7 @@ function Account({ name }) {
   const streams = useList("streams", { account: name, sort: "-bytes" }, 8);
   const account = load.data;
   const managed = account?.source === "managed";
+  const takenOver = name === "$G" && runtime.value?.mode === "managed";
   const stays = name === "default" && runtime.value?.mode === "managed";
   return html`<${Head} path=${path} name=${name}
     say=${account && (account.description || SAY[account.source])}
@@ -70,8 +71,8 @@ function Account({ name }) {
             : "no limit"} />
       <//>
       <div class="sheet cols gapped open"><div class="stack">
-        ${(managed || (a.is_system && !system.value?.logins_decided_by)) && html`<${Credentials} account=${name}
-          editable=${mayStore.value && (managed || isAdmin.value)} onChange=${() => setChanges(changes + 1)} />`}
+        ${(managed || takenOver || (a.is_system && !system.value?.logins_decided_by)) && html`<${Credentials} account=${name}
+          editable=${mayStore.value && (!a.is_system || isAdmin.value)} onChange=${() => setChanges(changes + 1)} />`}
         ${managed && html`<${AccountForm} account=${a} reload=${load.reload} />`}
         <section class="cell flush">
           <div class="cell-h"><h2>Largest streams</h2>

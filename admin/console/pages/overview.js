@@ -19,7 +19,9 @@ export default function Overview() {
   const alerts = useData("alerts");
   const steps = useData("onboarding", {}, 10000);
   const busy = useList("streams", { sort: "-in_msgs_per_s" }, 5);
-  const first = steps.data?.done === false && system.value?.jetstream.enabled;
+  const first = steps.data?.done === false && steps.data.steps[0].state === "done";
+  // These decide what stands at the top: drawn before them, the page would jump.
+  const known = [nodes, alerts, steps].every((load) => load.data || load.error);
   return html`
     <${Head} title=${nodes.data ? headline(nodes.data.items) : "Overview"}
       say=${alerts.data && concern(alerts.data.items)}
@@ -27,7 +29,8 @@ export default function Overview() {
         <a class="btn" href=${to`messages?tab=publish`}><${Icon} name="play" />Publish</a>
         ${mayStore.value
           && html`<a class="btn pri" href=${to`streams/new`}><${Icon} name="plus" />Create stream</a>`}`} />
-    <${Lifecycle} />
+    ${!known && html`<${Loaded} load=${{}} />`}
+    <div hidden=${!known}><${Lifecycle} />
     ${first && html`<${FirstSteps} steps=${steps.data.steps} />`}
     <${Summary} nodes=${nodes.data?.items ?? []} cores=${system.value?.cores} />
     <div class="sheet cols gapped">
@@ -42,7 +45,7 @@ export default function Overview() {
         <${Health} />
         <${Connect} />
       </div>
-    </div>`;
+    </div></div>`;
 }
 
 function headline(nodes) {

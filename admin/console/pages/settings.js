@@ -49,6 +49,8 @@ export default function Settings() {
   const file = config.data?.file;
   const tryReload = () =>
     reload(config.reload).catch((problem) => toast("The file was not read", problem.message, "bad"));
+  // Drawn before the note at the top is known, the page would jump.
+  const known = config.data || config.error;
   const managed = runtime.value?.mode === "managed";
   const [last, beat] = [runtime.value?.operation, pulse.value];
   return html`<${Head} title="Settings" /><${Lifecycle} />
@@ -61,7 +63,8 @@ export default function Settings() {
           && html`<button class="btn s" onClick=${tryReload}><${Icon} name="retry" />Reload</button>`}>
       ${file ? html`Edit <code>${file}</code> and reload it. Streams, consumers and console accounts can be changed here.`
         : "Its settings come from the command line. Streams, consumers and console accounts can be changed here."}<//></div>`}
-    <div class="sheet cols open">
+    ${!known && html`<${Loaded} load=${{}} />`}
+    <div class="sheet cols open" hidden=${!known}>
       <div class="stack">
         ${managed && html`<${RuntimeForm} />`}
         ${(file || !managed) && html`<section class="cell flush">

@@ -10,7 +10,6 @@ use crate::audit::Entry;
 use crate::cluster::Question;
 use crate::credential::{Credential, Password, Template};
 use crate::problem::{Kind, Problem};
-use crate::session::Role;
 use crate::state::State;
 use crate::time::{SECOND, now, written};
 use serde::Deserialize;
@@ -58,13 +57,10 @@ pub async fn password(
 /// Refuses who would come by a password to more than their role gives.
 fn may_hold(call: &Call) -> Result<(), Problem> {
     let account = facts(call)?;
-    if account.is_system && call.who.as_ref().is_none_or(|who| who.role < Role::Admin) {
-        return Err(Problem::new(
-            Kind::Forbidden,
-            "Credentials of the system account are for admins",
-        ));
-    }
-    if !account.is_system && account.source != "managed" {
+    super::messages::may_enter(call, &account.name)?;
+    // A store that had streams before it was managed has them in the global account.
+    let is_taken_over = account.name == "$G" && call.plane.is_managed();
+    if !account.is_system && !is_taken_over && account.source != "managed" {
         return Err(configured(&account.name));
     }
     Ok(())
@@ -184,6 +180,10 @@ async fn finish(
             ends.then(|| json!({ "code": "ends_previous", "message": text })).into_iter().collect();
         return Review { changes, warnings, result: body, ..Review::default() }.answer();
     }
+    let revision = call.plane.store.state().revision;
+    let (told, mut partial) = call.plane.ask_all::<bool>(Question::Apply(revision)).await;
+    partial.extend(told.into_iter().filter(|(_, is_in_force)| !is_in_force).map(|(node, _)| node));
+    body["partial"] = partial.into();
     if let Some(text) = generated {
         body["password"] = text.into();
     }
@@ -236,7 +236,7 @@ pub async fn put(call: Call) -> Outcome {
     template.as_ref().map_or(Ok(()), check)?;
     let (generated, kept) = password(&call, wanted.password).await?;
     let change = |state: &mut State| {
-        if !account.is_system && !state.accounts.contains_key(&account.name) {
+        if account.source == "managed" && !state.accounts.contains_key(&account.name) {
             return Err(super::jetstream::missing_account(&account.name));
         }
         let mut new = match goal(&call, state.credentials.get(name).map(tag).as_deref())? {

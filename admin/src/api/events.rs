@@ -104,6 +104,7 @@ pub fn news(plane: &Plane, query: &str, seen: &Seen) -> News {
 type Tail = (Box<dyn Any + Send + Sync>, mpsc::Receiver<Message>);
 
 fn tail(call: &Call, account: &str, subject: &str) -> Result<Tail, Problem> {
+    super::messages::may_enter(call, account)?;
     let (tx, rx) = mpsc::channel(TAILED);
     if subject.is_empty() || subject.split('.').any(str::is_empty) {
         return Err(Problem::invalid("subject needs words with dots between them, or > for all"));

@@ -2,10 +2,11 @@
 
 use super::jetstream::{missing_account, token};
 use super::{Call, Outcome, json};
+use crate::audit::Entry;
 use crate::control::{Message, Reading, Stored, Unanswered};
 use crate::problem::{Kind, Problem};
 use crate::query::Query;
-use crate::session::Who;
+use crate::session::{Role, Who};
 use crate::time::{self, now};
 use data_encoding::BASE64;
 use serde::Deserialize;
@@ -260,10 +261,40 @@ impl Outgoing {
     }
 }
 
+/// Who speaks or listens in the system account can remove servers and purge accounts.
+pub fn may_enter(call: &Call, account: &str) -> Result<(), Problem> {
+    let is_admin = call.who.as_ref().is_some_and(|who| who.role == Role::Admin);
+    if !is_admin && call.plane.control.system()["system_account"] == account {
+        return Err(Problem::new(
+            Kind::Forbidden,
+            format!("{account} is the system account: its messages and credentials are for admins"),
+        ));
+    }
+    Ok(())
+}
+
+/// The message, if it may be sent. One to an API of the server is a change like others.
+fn admitted(call: &Call, send: &Outgoing) -> Result<Message, Problem> {
+    let (account, subject, message) = (call.params[0].clone(), &send.subject, send.message()?);
+    may_enter(call, &account)?;
+    if subject.starts_with('$') {
+        let text =
+            format!("Sent {} bytes to {subject:.200} in {account:.200}", message.payload.len());
+        call.note(Entry {
+            action: "publish",
+            object: format!("subject {subject:.200}"),
+            account,
+            text,
+            changes: Vec::new(),
+        });
+    }
+    Ok(message)
+}
+
 /// `POST /accounts/{a}/publish`
 pub async fn publish(call: Call) -> Outcome {
     let (account, send) = (&call.params[0], call.body::<Outgoing>()?);
-    let message = send.message()?;
+    let message = admitted(&call, &send)?;
     if !send.wait_for_ack {
         let receivers = call.plane.control.publish(account, message).await;
         let receivers = receivers.ok_or_else(|| missing_account(account))?;
@@ -287,8 +318,8 @@ pub async fn publish(call: Call) -> Outcome {
 pub async fn ask(call: Call) -> Outcome {
     let (account, send) = (&call.params[0], call.body::<Outgoing>()?);
     let wait = send.timeout_ms.unwrap_or(2000).min(LONGEST);
-    let begun = now();
-    let answer = request(&call, account, send.message()?, wait).await?;
+    let (message_out, begun) = (admitted(&call, &send)?, now());
+    let answer = request(&call, account, message_out, wait).await?;
     let took = (now() - begun) as f64 / 1e6;
     let answer = message(&answer, may_read(&call), usize::MAX);
     Ok(json(200, &json!({ "took_ms": (took * 10.0).round() / 10.0, "answer": answer })))

@@ -253,7 +253,13 @@ impl Call {
         if self.is_rehearsal() {
             return f(&mut (*self.plane.store.state()).clone());
         }
-        self.plane.change(f).await
+        let result = self.plane.change(f).await;
+        if result.as_ref().is_err_and(Problem::is_undecided) {
+            let object = format!("{} {}", self.request.method, self.request.path);
+            let text = format!("Asked for {object}, which may or may not have been done");
+            self.note(Entry { action: "attempt", object, text, ..Entry::default() });
+        }
+        result
     }
 
     /// Ends a change: notes it and gives `answer`, or in a rehearsal tells what it would be.

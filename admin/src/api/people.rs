@@ -6,7 +6,7 @@ use super::session::{hashed, keep};
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
 use crate::problem::{Kind, Problem};
-use crate::session::{Role, digest, secret};
+use crate::session::{Role, Source, digest, secret};
 use crate::state::State;
 use crate::time::{SECOND, now, written};
 use crate::users::{MAX, Token, User, verify};
@@ -157,18 +157,25 @@ pub async fn password(call: Call) -> Outcome {
     let Passwords { current, password } = call.body()?;
     let name = call.who.as_ref().map(|w| w.name.clone()).unwrap_or_default();
     not_configured(&call, &name)?;
-    let hash = call.plane.hash_of(&name);
+    if call.who.as_ref().is_none_or(|who| who.source != Source::Console) {
+        return Err(Problem::new(Kind::Forbidden, "An API token has no password"));
+    }
+    let (hash, keys) = (call.plane.hash_of(&name), [name.as_str()]);
     let turn = call.plane.checking.acquire().await;
+    if let wait @ 1.. = call.plane.attempts.wait(&keys, now()) {
+        let detail = format!("Too many wrong passwords; try again in {wait} s");
+        return Err(Problem::new(Kind::TooManyRequests, detail).retry_after(wait));
+    }
     let right = tokio::task::spawn_blocking(move || verify(&current, hash.as_deref())).await;
     drop(turn);
     if !right.unwrap_or(false) {
+        call.plane.attempts.failed(&keys, now());
         return Err(Problem::new(Kind::Forbidden, "The current password is another one"));
     }
     let hash = hashed(&call, &name, password).await?;
     call.change(|state| {
         let user = state.users.iter_mut().find(|u| u.name == name);
-        user.ok_or_else(|| Problem::missing("An API token has no password"))?.password =
-            hash.clone();
+        user.ok_or_else(|| Problem::missing("The user is gone"))?.password = hash.clone();
         Ok::<_, Problem>(())
     })
     .await?;

@@ -252,7 +252,11 @@ pub async fn disable(call: Call) -> Outcome {
     let snapshot = call.look().await;
     let mut impact =
         [0, 0, 0, call.plane.pulse().await["connections"].as_u64().unwrap_or_default()];
-    for s in snapshot.streams.iter().map(|row| &row.facts) {
+    let accounts = call.plane.control.accounts(None);
+    let goes = |account: &str| accounts.iter().any(|a| a.name == account && a.source == "managed");
+    let streams: Vec<_> =
+        snapshot.streams.iter().map(|row| &row.facts).filter(|s| goes(&s.account)).collect();
+    for s in &streams {
         impact
             .iter_mut()
             .zip([s.messages, s.bytes, s.consumers.len() as u64])
@@ -262,7 +266,7 @@ pub async fn disable(call: Call) -> Outcome {
         state.runtime.settings.as_ref().ok_or_else(not_enabled)?;
         state.runtime.begin(None, now());
         Ok(
-            json!({ "accounts": state.accounts.len(), "credentials": state.credentials.len(), "streams": snapshot.streams.len() }),
+            json!({ "accounts": state.accounts.len(), "credentials": state.credentials.len(), "streams": streams.len() }),
         )
     };
     let changes =
@@ -316,6 +320,12 @@ pub async fn cancel(call: Call) -> Outcome {
 
 /// `POST /runtime/actions/archive`
 pub async fn archive(call: Call) -> Outcome {
+    if call.plane.store.state().runtime.running().is_some() {
+        return Err(Problem::new(
+            Kind::Prerequisite,
+            "An operation is under way, which an archive would not stop: finish it first",
+        ));
+    }
     let by = call.who.as_ref().map(|who| (who.name.clone(), now()));
     set_archived(&call, by, "archive", "Archived the cluster").await
 }

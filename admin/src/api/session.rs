@@ -1,6 +1,7 @@
 //! Logging in and out, and the first user.
 
 use super::{Call, Outcome, done, json};
+use crate::audit::Entry;
 use crate::cluster::Question;
 use crate::http::{Response, header};
 use crate::problem::{Kind, Problem};
@@ -81,6 +82,7 @@ pub async fn log_in(call: Call) -> Outcome {
         return Err(Problem::new(Kind::Unauthenticated, "Name or password is wrong"));
     };
     plane.attempts.succeeded(&keys);
+    tracing::info!("{address} - Console log-in of {username:?}");
     Ok(begin(&call, &who, &checked, 200).await)
 }
 
@@ -169,8 +171,10 @@ pub async fn set_up(call: Call) -> Outcome {
             Ok(())
         })
         .await?;
-    tracing::info!("The console has its first user, {username:?}");
     let who = plane.user(&username).ok_or_else(|| Problem::missing("The user is gone"))?;
+    let (object, text) =
+        (format!("user {username}"), "Became the first admin of the console".to_owned());
+    plane.audit.note(Some(&who), Entry { action: "create", object, text, ..Entry::default() });
     Ok(begin(&call, &who, &user.password, 201).await)
 }
 

@@ -16,6 +16,8 @@ use std::net::SocketAddr;
 pub struct InForce {
     /// What is added to the rules of the configuration.
     pub managed: ArcSwap<Managed>,
+    /// The revision of the state that it is of.
+    pub revision: std::sync::atomic::AtomicU64,
     /// When (ns) and from where each password was last used, by its id.
     pub logins: Mutex<HashMap<u64, (i64, SocketAddr)>>,
 }

@@ -10,6 +10,7 @@ use listeners::Listeners;
 use node::Node;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering::Release;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -130,6 +131,7 @@ impl Applier {
                 .logins
                 .lock()
                 .retain(|id, _| ids.contains(id));
+            server.extensions.get::<accounts::InForce>().revision.store(state.revision, Release);
             applied.state = state.clone();
             self.store.keep_copy();
         }

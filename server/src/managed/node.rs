@@ -21,6 +21,8 @@ pub struct Node {
     name: String,
     /// `SECRET.CLUSTER`.
     pub token: String,
+    /// Of name and token: with another one of either it would be a stranger in its own cluster.
+    checksum: String,
     /// Where it joined; `None`: it founded the cluster.
     pub join: Option<String>,
     /// Cluster ports of the others by name, so that it finds them without the first one.
@@ -42,13 +44,20 @@ impl Node {
             )
         };
         match std::fs::read(file) {
-            Ok(text) => serde_json::from_slice(&text).map_err(|e| failed(&e)),
+            Ok(text) => match serde_json::from_slice::<Self>(&text).map_err(|e| failed(&e))? {
+                node if node.checksum == node.sum() => Ok(Some(node)),
+                _ => Err(failed(&"its name or token is damaged")),
+            },
             Err(e) if e.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(e) => Err(format!(
                 "reading {}: {e}; name a directory of this user with --data",
                 file.display()
             )),
         }
+    }
+
+    fn sum(&self) -> String {
+        HEXLOWER.encode(&digest(&format!("{} {}", self.name, self.token)).unwrap_or_default()[..8])
     }
 
     /// Waits for the disk.
@@ -70,7 +79,7 @@ impl Node {
             // One that has met nobody yet may have been given a wrong token.
             let is_free = self.token.is_empty() || (self.join.is_some() && self.peers.is_empty());
             if *token != self.token && !is_free {
-                return Err("this directory belongs to another cluster than --token: join with an empty one".to_owned());
+                return Err("this directory belongs to another cluster than --token: leave out --join and --token to go on with it, or name a new directory to join".to_owned());
             }
             (self.token, self.join) = (token.clone(), serve.join.clone());
         } else if self.token.is_empty() {
@@ -94,8 +103,22 @@ impl Node {
                 .collect();
             self.name = format!("{host}-{}", HEXLOWER.encode(&clock::secret::<3>()));
         }
+        self.checksum = self.sum();
         Ok(self)
     }
+}
+
+/// Refuses the directory of a managed node to a server that is none: that would let clients in
+/// without credentials, and be a stranger to the other nodes.
+pub fn keep_off(o: &Options) -> Result<(), String> {
+    let dir = &o.jetstream.store_dir;
+    let is_its = || matches!(Node::read(&Path::new(dir).join("node.json")), Ok(Some(_)));
+    if o.jetstream.enabled && !dir.is_empty() && is_its() {
+        return Err(format!(
+            "{dir} belongs to a managed node: start it with gust serve --data {dir}"
+        ));
+    }
+    Ok(())
 }
 
 /// Makes `o` the options of a managed node, and the node if its directory has none. Also one node
@@ -114,6 +137,14 @@ pub fn configure(serve: &Serve, o: &mut Options) -> Result<(), String> {
         );
     }
     let known = Node::read(&file(serve))?.unwrap_or_default();
+    if known.token.is_empty()
+        && o.server_name.is_empty()
+        && Path::new(&data).join("jetstream").exists()
+    {
+        return Err(format!(
+            "{data} has a store and no node.json. To run it as a managed node from now on, give its --name; if it was one of several, also --join and --token"
+        ));
+    }
     let node = known.clone().started(serve, o)?;
     let token = node
         .token

@@ -127,7 +127,13 @@ pub async fn healthz(server: &Arc<Server>, o: &Options) -> Health {
         return Health::fail(400, "error", "BAD_REQUEST", text, o.details);
     }
     if server.is_lame_duck() || server.listening.get().is_none_or(|l| l.client.is_none()) {
-        let text = "failed to be ready for connections after 1ms: server";
+        // Only a managed node has started and has no port for clients.
+        let text = match server.listening.get().is_some() && !server.is_lame_duck() {
+            true => {
+                "not ready for clients: enable messaging in the console; if it is enabled, the log says why this node has not joined or cannot listen"
+            }
+            false => "failed to be ready for connections after 1ms: server",
+        };
         return Health::fail(500, "error", "CONNECTION", text, o.details);
     }
     if o.js_server_only {

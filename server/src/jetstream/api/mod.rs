@@ -216,7 +216,7 @@ impl Request {
         if e.system_only() {
             return self.operate(e).await;
         }
-        if self.account.jetstream.limits().is_none() {
+        if !self.has_jetstream().await {
             return Some(Err(error::not_enabled_for_account()));
         }
         let level = Headers::new(&self.message.headers).get(b"Nats-Required-Api-Level");

@@ -87,6 +87,23 @@ pub fn received(
 }
 
 impl Request {
+    /// Whether the account may use JetStream. One that was made in the console can be in force
+    /// where the request came from a moment before it is here.
+    pub(super) async fn has_jetstream(&self) -> bool {
+        let mut begun = None;
+        while self.account.jetstream.limits().is_none() {
+            let in_force = self.server().extensions.get::<crate::managed::accounts::InForce>();
+            let is_behind = self.js.assets.known() < self.journey.index
+                || in_force.revision.load(std::sync::atomic::Ordering::Acquire)
+                    < self.js.assets.documents().revision;
+            if !is_behind || begun.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
+                return self.account.jetstream.limits().is_some();
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+        true
+    }
+
     /// Whether the request is served here; otherwise it was sent on, or refused.
     pub(super) async fn is_served_here(&self, e: &Endpoint<'_>) -> Result<bool, ApiError> {
         if self.js.cluster.is_none() || matches!(e, Endpoint::MetaRescue {}) {

@@ -186,3 +186,24 @@ fn a_console_for_the_network_needs_tls_or_the_word() {
         true
     );
 }
+
+#[test]
+fn the_system_account_is_for_admins_and_a_token_is_no_user() {
+    let node = with_account(&[]);
+    let api = node.api();
+    let token =
+        ok(api.post("/tokens", json!({ "name": "ann", "role": "operator" })))["secret"].take();
+    let operator = api.with(&format!("Authorization: Bearer {}\r\n", token.as_str().unwrap()));
+    let ping = json!({ "subject": "$SYS.REQ.SERVER.PING" });
+    for (method, path, body) in [
+        ("POST", "/accounts/$SYS/publish", &ping),
+        ("POST", "/accounts/$SYS/request", &ping),
+        ("GET", "/events?topics=tail&account=$SYS&subject=%3E", &Value::Null),
+        ("PUT", "/accounts/$SYS/credentials/sys", &Value::Null),
+        ("PUT", "/me/password", &json!({ "current": PASSWORD, "password": "another sentence" })),
+    ] {
+        assert_eq!(operator.send(method, path, NEW, body).problem(), "forbidden", "{path}");
+    }
+    ok(api.post("/accounts/$SYS/publish", ping));
+    assert_eq!(api.get("/audit")["items"][0]["object"], "subject $SYS.REQ.SERVER.PING");
+}

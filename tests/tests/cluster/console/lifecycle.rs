@@ -164,3 +164,30 @@ fn neither_a_viewer_nor_anybody_in_an_archive_changes_anything() {
     ok(api.post("/runtime/actions/unarchive", Value::Null));
     ok(api.post(ENABLE, json!({})));
 }
+
+#[test]
+fn a_plain_store_becomes_a_managed_node_on_purpose_and_keeps_its_streams() {
+    let mut node = Node::set_up(Server::with(&["-js"], Some("admin { port: -1 }")).unwrap());
+    node.create("/accounts/$G/streams/OLD", json!({}));
+    let start = |node: &mut Node, line: &str| {
+        node.server.set_args(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        node.server.kill_and_restart()
+    };
+    let line = "serve --cluster nats://127.0.0.1:-1";
+    assert!(start(&mut node, line).is_err());
+    start(&mut node, &format!("{line} --name n1")).unwrap();
+    assert!(node.server.get("/healthz").unwrap().1.contains("enable messaging"));
+    ok(node.api().post(ENABLE, json!({})));
+    node.phase("ready");
+    let password = node.create("/accounts/$G/credentials/old", json!({}))["password"].take();
+    assert!(node.client("old", &password).is_some());
+    ok(node.api().post("/runtime/actions/disable?confirm=gust", Value::Null));
+    node.phase("disabled");
+    assert_eq!(node.api().get("/streams")["items"][0]["name"], "OLD");
+    assert!(start(&mut node, "-js").unwrap_err().to_string().contains("gust serve --data"));
+    start(&mut node, line).unwrap();
+    let file = node.server.store.join("node.json");
+    std::fs::write(&file, std::fs::read_to_string(&file).unwrap().replace(".gust", ".gusu"))
+        .unwrap();
+    assert!(start(&mut node, line).is_err());
+}

@@ -117,6 +117,8 @@ impl Client {
     }
 
     fn is_cut(&mut self) {
-        eventually("the connection is closed", || self.say("").is_empty().then_some(()).ok_or(json!("open")));
+        eventually("the connection is closed", || {
+            self.say("").is_empty().then_some(()).ok_or(json!("open"))
+        });
     }
 }

@@ -61,6 +61,9 @@ fn one_node_grows_to_three_that_answer_for_each_other() {
     assert_eq!(list["items"][0]["issues"][0]["level"], "bad", "{list}");
     nodes[1].until("/nodes", is_safe([false; 3]));
     assert_eq!(nodes[1].api().get("/health")["ok"], false);
+    let rotated =
+        ok(nodes[1].api().post("/accounts/default/credentials/app/actions/rotate", json!({})));
+    assert!(rotated["partial"].as_array().unwrap().contains(&json!("n1")));
 
     // Without a quorum logins work, and changes say why they do not.
     nodes[2].server.kill().unwrap();
