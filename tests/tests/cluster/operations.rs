@@ -187,6 +187,20 @@ async fn five_vote_and_replicas_leave_a_server_that_stays_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_server_without_a_vote_can_be_made_to_lead() {
+    let (ports, config) = (free_ports(4), format!("jetstream {{}}\n{ACCOUNTS}"));
+    let mut cluster =
+        Cluster { servers: (0..3).map(|n| server(&flags(&ports[..3], n), &config)).collect() };
+    let (user, system) =
+        (login(&cluster.servers[0], "a").await, login(&cluster.servers[0], "s").await);
+    create(&user, "S", json!({})).await;
+    cluster.servers.push(server(&flags(&ports, 3), &format!("server_tags: [n4]\n{config}")));
+    let site = Site { cluster, user, system };
+    lead(&site, "", "n4").await;
+    assert_eq!(get(&site.cluster.servers[3], "/raftz")["$SYS"]["_meta_"]["size"], 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_returns_gets_its_share_of_leaders() {
     let Site { mut cluster, user, .. } = Site::start(3, "balance_after: \"1s\"").await;
     for n in 0..9 {

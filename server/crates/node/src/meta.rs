@@ -257,6 +257,9 @@ impl Meta {
         // Half way through a change of members one that is to go may still be needed.
         let can = |group: &&mut Group| group.may_lead() && group.finish_change().is_none();
         let Some(group) = self.group.as_mut().filter(can) else { return };
+        if group.members().learners.contains(&to) {
+            return members::give_vote(group, to);
+        }
         let to = if to > 0 { Some(to) } else { group.successor() };
         to.map(|to| group.transfer_leader(to));
     }

@@ -47,7 +47,7 @@ impl Request {
         let request: StepDownRequest = self.body(e)?;
         let placement = request.placement.unwrap_or_default();
         let registry = self.js.assets.condition();
-        let to = self.successor(&placement, |s| registry.on(s).is_some_and(|o| o.votes))?;
+        let to = self.successor(&placement, |s| registry.on(s).is_some())?;
         let assets = &self.js.assets;
         let hand_over = async || {
             let shard = shell::shard_of(self.server(), META_GROUP);

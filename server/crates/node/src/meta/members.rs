@@ -126,6 +126,19 @@ fn next(
     spare
 }
 
+/// Has the learner `to` vote in place of the voter that has least of the log, so that it can lead.
+pub(super) fn give_vote(group: &mut Group, to: u64) {
+    let others = group.members().voters.iter().copied().filter(|id| *id != group.node());
+    let old = others.min_by_key(|id| (group.follows(*id, NEAR), group.matched(*id)));
+    let old = single(ConfChangeType::AddLearnerNode, old.unwrap_or(group.node()));
+    let changes = vec![single(ConfChangeType::AddNode, to), old];
+    if group.follows(to, NEAR)
+        && let Err(e) = group.propose_change(&ConfChangeV2 { changes, ..ConfChangeV2::default() })
+    {
+        tracing::debug!("JetStream: members of the registry's group: {e}");
+    }
+}
+
 /// A server that is recorded and no member: it had forgotten something and went, and who led did
 /// not come to let it in again. One that another took the place of does not come back.
 fn left_out(group: &Group, servers: &[Server]) -> Option<u64> {
