@@ -1,8 +1,12 @@
 """The `nats` command line on clusters of three and five servers, as an operator types it."""
 
 import json
+import os
+import subprocess
 import time
 import urllib.request
+from pathlib import Path
+from unittest.mock import patch
 
 from cli import Shell
 from harness import Cluster, Suite, equal, has, is_ours, server_binary, until
@@ -133,6 +137,43 @@ def peer_remove(cluster, shells):
     until(lambda: meta(cluster.servers[0])["cluster_size"] == 4, "four servers are left", WAIT)
 
 
+def bad_machine(cluster, shells):
+    """A late clock, a disk that hangs and one that is slow are named, and acks go on."""
+    sh, bad = shells[0], cluster.servers[2]
+    library, slow, hang = bad.dir / "bad.so", bad.dir / "slow", bad.dir / "hang"
+    sh(f"cc -shared -fPIC -o {library} {Path(__file__).with_name('bad_machine.c').resolve()}")
+    bad.stop()
+    with patch.dict(os.environ, LD_PRELOAD=str(library), SLOW_FILE=str(slow), HANG_FILE=str(hang)):
+        bad.start()
+
+    def finds(kind):
+        def look():
+            sh("nats pub orders.new more")
+            line = f"{server_binary()} doctor --json 127.0.0.1:{cluster.servers[0].monitor}"
+            found = json.loads(sh(line, code=None))["findings"]
+            return any((f["kind"], f["server"]) == (kind, bad.name) for f in found)
+        until(look, f"the doctor finds {kind}", WAIT)
+
+    def leads():
+        sh(f"nats stream cluster step-down ORDERS --preferred {bad.name}", code=None)
+        return settled(sh, 3)["cluster"]["leader"] == bad.name
+
+    finds("clock_skew")
+    until(leads, "it leads", WAIT)
+    hang.touch()
+    finds("stalled")
+    soon(sh, "nats pub -J orders.new --timeout 1s without-it", "Sequence")
+    finds("replica_behind")
+    hang.rename(slow)
+    finds("disk_slow")
+    slow.unlink()
+
+
+def can_preload():
+    libraries = subprocess.run(["ldd", server_binary()], capture_output=True, text=True).stdout
+    return is_ours(server_binary()) and "libc.so" in libraries
+
+
 def main():
     for size, last in ((3, balance), (5, peer_remove)):
         if not suite.wanted(f"{size}/"):
@@ -144,6 +185,8 @@ def main():
             shells = [Shell(server) for server in cluster.servers]
             for check in (use, step_down, scale, reports, kill_each, last):
                 suite.run(f"{size}/{check.__name__}", check, cluster, shells)
+            if size == 3 and can_preload():
+                suite.run("3/bad_machine", bad_machine, cluster, shells)
     suite.done()
 
 

@@ -6,8 +6,12 @@ use super::survey::Survey;
 use crate::jetstream::cluster::Cluster;
 use crate::jetstream::{JetStream, fleet, shell};
 use crate::server::Server;
+use gust_cluster::doctor::Fault;
 use gust_jetstream::registry::{Asset, AssetChange, ClusterChange, Registry, server_of};
+use gust_node::assets::META_GROUP;
 use gust_node::balance::hand_overs;
+use gust_node::condition::{Condition, Progress};
+use gust_node::engine::Input;
 use std::collections::BTreeMap;
 
 const SECOND: i64 = 1_000_000_000;
@@ -53,6 +57,7 @@ impl Steward {
     pub fn round(&mut self, server: &Server, js: &JetStream, survey: &Survey) {
         let Some(cluster) = &js.cluster else { return };
         self.count(js, cluster);
+        leave_hung_disk(server, survey);
         self.balance(server, js, cluster, survey);
         let (now, level) = (survey.at, js.assets.level());
         let common = fleet::levels(js).into_iter().map(|(_, level)| level).min().flatten();
@@ -113,7 +118,11 @@ impl Steward {
                 .peer(replica)
                 .filter(|p| !p.is_silent() && !p.about().ldm && !p.about().cut_off)?;
             let heard = peer.status()?;
-            let is_well = !heard.status.faults.keys().any(|kind| kind.starts_with("disk_"));
+            let is_well = !heard
+                .status
+                .faults
+                .keys()
+                .any(|kind| kind.starts_with("disk_") || kind == "stalled");
             (is_well && !js.assets.read(|r| r.is_out(replica)))
                 .then_some((replica, heard.status.leads))
         };
@@ -127,7 +136,9 @@ impl Steward {
                 .iter()
                 .filter(|(_, s)| s.sample.is_shared() && s.sample.condition.leads())
         };
-        let own = led().count() as u64;
+        // Every ack waits for the leader's disk: a slow one counts as leading far too many.
+        let is_slow = super::status(server).faults.contains_key(&Fault::DiskSlow.name());
+        let own = if is_slow { u64::from(u32::MAX) } else { led().count() as u64 };
         if now - self.handed_over < SETTLE || others.values().all(|leads| *leads >= own) {
             return;
         }
@@ -142,6 +153,22 @@ impl Steward {
             self.handed_over = now;
             shell::visit(server, group, move |member, _| member.hand_over(to));
         }
+    }
+}
+
+/// A leader applies only what its own disk has. If that hangs while the others have committed,
+/// one of them goes on.
+fn leave_hung_disk(server: &Server, survey: &Survey) {
+    let hangs = |c: &Condition, progress: &Progress, at| {
+        c.leads() && c.voters > 1 && c.commit > c.applied && progress.stalled(at).is_some()
+    };
+    for (group, s) in &survey.streams {
+        if s.at == survey.at && hangs(&s.sample.condition, &s.progress, s.at) {
+            shell::visit(server, *group, |member, _| member.hand_over(0));
+        }
+    }
+    if hangs(&survey.registry, &survey.registry_progress, survey.at) {
+        shell::send(server, shell::shard_of(server, META_GROUP), Input::HandOver(0));
     }
 }
 
