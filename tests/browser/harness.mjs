@@ -55,13 +55,14 @@ async function freePort() {
 
 /** One server with a store of its own, and its console. */
 export class Server {
-  /** `users` of the console are set in its configuration; without any, the first set-up waits. */
-  static async start(users = "") {
+  /** `users` of the console are set in its configuration, as is `more`; without any, the first set-up waits. */
+  static async start(users = "", more = "") {
     const server = new Server();
     server.directory = fs.mkdtempSync(path.join(os.tmpdir(), "browser-"));
     [server.port, server.console, server.monitor] = [await freePort(), await freePort(), await freePort()];
     fs.writeFileSync(`${server.directory}/server.conf`, `
       server_name: gust-0
+      ${more}
       listen: "127.0.0.1:${server.port}"
       http: "127.0.0.1:${server.monitor}"
       jetstream { store_dir: "${server.directory}/store", max_file: 10GB, max_mem: 1GB }

@@ -140,4 +140,27 @@ export default async function states() {
     await visitor.leave();
     await server.stop();
   }
+  await check("a leaf shows its hub, and why it has lost it", leafnodes);
+}
+
+async function leafnodes() {
+  const hub = await Server.start("", 'leafnodes { listen: "127.0.0.1:-1" }');
+  const address = hub.log().match(/leafnode connections on (\S+)/)[1];
+  const leaf = await Server.start('{ user: oncall, password: "for the checks only", role: viewer }',
+    `leafnodes { remotes: [{ url: "nats://${address}" }] }`);
+  const visitor = await Visitor.arrive(leaf);
+  try {
+    await visitor.logIn("oncall", "for the checks only");
+    const page = await visitor.page(null);
+    await page.goto("/cluster");
+    await page.getByText("Connected", { exact: true }).waitFor({ timeout: 30000 });
+    await hub.stop();
+    await page.getByText(`gust-0 to ${address}: `).waitFor({ timeout: 30000 });
+    await shoot(page, "cluster-cut-off");
+    await accessible(page);
+    visitor.calm();
+  } finally {
+    await visitor.leave();
+    await Promise.all([leaf.stop(), hub.stop()]);
+  }
 }

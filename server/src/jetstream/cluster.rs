@@ -22,7 +22,7 @@ use gust_cluster::frame::{self, put_json};
 use gust_cluster::group::{Messages, put_messages};
 use gust_cluster::view::{ViewEnd, ViewId};
 use gust_jetstream::api::info::PeerInfo;
-use gust_jetstream::registry::{AssetChange, ClusterChange, server_of};
+use gust_jetstream::registry::{AssetChange, ClusterChange};
 use gust_node::Servers;
 use gust_node::assets::{self, META_GROUP};
 use gust_node::engine::Input;
@@ -190,15 +190,6 @@ impl Cluster {
     }
 }
 
-/// All servers of a stream, the one that leads too.
-pub fn peers(server: &Server, js: &JetStream, group: u64) -> Vec<PeerInfo> {
-    let members = js.assets.get(group).map_or(Vec::new(), |asset| asset.target().to_vec());
-    let mut all: Vec<PeerInfo> =
-        members.iter().map(|id| peer(server, js, server_of(*id), 0)).collect();
-    all.sort_by(|a, b| a.name.cmp(&b.name));
-    all
-}
-
 /// A server by its replica of the registry, which lacks `lag` entries of a stream.
 pub fn peer(server: &Server, js: &JetStream, replica: u64, lag: u64) -> PeerInfo {
     let Some(cluster) = &js.cluster else { return PeerInfo::default() };
@@ -348,7 +339,6 @@ struct Runner {
     is_complete: bool,
     /// Why new streams are not made here, as the others know it.
     unable: Option<&'static str>,
-    /// See [`Remotes::is_cut_off`].
     cut_off: bool,
 }
 

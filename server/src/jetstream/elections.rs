@@ -3,11 +3,14 @@
 //! account; none is built unless somebody listens.
 
 use super::JetStream;
-use super::cluster::peers;
+use super::cluster::peer;
 use crate::account::AccountState;
 use crate::deliver::Message;
+use crate::server::Server;
 use crate::shard::Shard;
 use gust_jetstream::api::advisory::{ADVISORY, Event, LeaderAdvisory};
+use gust_jetstream::api::info::PeerInfo;
+use gust_jetstream::registry::server_of;
 use gust_node::io::{Election, Outcome};
 use std::sync::Arc;
 
@@ -57,4 +60,13 @@ fn publish(
         let body = serde_json::to_vec(&make()).unwrap_or_default();
         shard.publish(account, to, &Message::new(to, b"", b"", &body), b"");
     }
+}
+
+/// All servers of a stream, the one that leads too.
+fn peers(server: &Server, js: &JetStream, group: u64) -> Vec<PeerInfo> {
+    let members = js.assets.get(group).map_or(Vec::new(), |asset| asset.target().to_vec());
+    let mut all: Vec<PeerInfo> =
+        members.iter().map(|id| peer(server, js, server_of(*id), 0)).collect();
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
 }
