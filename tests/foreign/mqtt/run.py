@@ -144,12 +144,12 @@ def mappings(broker):
 
 
 def retained(broker):
-    with Device(broker) as writer, Device(broker) as reader, broker.nats() as nats:
+    with Device(broker) as writer, Device(broker) as reader:
         for topic, text in [("r/gone", "x"), ("r/gone", ""), ("r/a", "old"), ("r/a", "new")]:
             writer.publish(topic, text, 1, True)
-        # nats-server learns of retained messages by a consumer, some time after its PUBACK.
-        consumers = lambda: nats.api("CONSUMER.LIST.$MQTT_rmsgs")["consumers"]
-        until(lambda: all(c["num_pending"] == 0 for c in consumers()), "all are known", WAIT)
+        # nats-server learns of retained messages in order, but some time after its PUBACK.
+        writer.publish("known", "x", 1, True)
+        until(lambda: writer.subscribe(("known", 0)) and writer.messages.qsize(), "it knows", WAIT)
         reader.subscribe(("r/#", 2))
         reader.expect("r/a", "new", 1, True)
         writer.publish("r/a", "newer", 1, True)
@@ -205,20 +205,17 @@ def mosquitto_and_a_restart(broker):
         return subprocess.run([f"mosquitto_{tool}", *login, *args], text=True,
                               stdout=subprocess.PIPE, timeout=WAIT, check=True).stdout
 
-    def away():
-        until(lambda: not broker.get("/connz?mqtt_client=tool")["connections"], "it left", WAIT)
-
     session = ["-c", "-i", "tool", "-q", "1", "-t", "tool/+"]
     run("sub", *session, "-E")
-    away()
+    for name in ["kept", "cleaned"]:
+        run("sub", "-c", "-i", name, "-t", "x", "-E")
     for qos in "12":
         run("pub", "-t", f"tool/{qos}", "-q", qos, "-m", "kept")
     broker.stop()
     broker.start()
     equal(run("sub", *session, "-v", "-C", "2"), "tool/1 kept\ntool/2 kept\n")
-    for clean, present in [(False, True), (True, False)]:
-        away()
-        with Device(broker, "tool", clean) as device:
+    for name, present in [("kept", True), ("cleaned", False)]:
+        with Device(broker, name, clean=not present) as device:
             equal(device.present, present, "session present")
 
 
