@@ -146,6 +146,9 @@ export default function Cluster() {
         ["Clients", facts.client_urls.map((url) => html`<${Address} url=${url} />`)],
         ["WebSocket", facts.websocket_urls.length
           ? facts.websocket_urls.map((url) => html`<${Address} url=${url} />`) : html`<span class="dim">off</span>`],
+        ...(facts.mqtt_port ? [["MQTT", `port ${facts.mqtt_port}`]] : []),
+        ...Object.entries(facts.gateways ?? {}).map(([name, servers]) =>
+          [`Gateway to ${name}`, servers ? `${servers} of its servers connected` : "not connected"]),
         ["Monitoring", facts.monitoring_url ? html`<${Address} url=${facts.monitoring_url} />`
           : html`<span class="dim">off</span>`],
         ["Log-in", facts.auth_required ? "required" : "not needed"],

@@ -45,6 +45,8 @@ pub fn describe(server: &Server) -> Value {
         "cores": usage::cores(),
         "client_urls": urls(server, false),
         "websocket_urls": urls(server, true),
+        "mqtt_port": server.listening().mqtt.map(|at| at.port()),
+        "gateways": crate::monitor::gatewayz::servers(server),
         "monitoring_url": monitoring,
         "auth_required": server.rules.load().auth_required(ConnectionKind::Standard),
         "tls_required": server.tls.clients().is_some() && !o.allow_non_tls,

@@ -11,6 +11,7 @@ use crate::clock::{self, rfc3339};
 use crate::route::link::Link;
 use crate::route::peer::Peer;
 use crate::server::Server;
+use gust_admin::exposition::{Exposition, Kind};
 use gust_admin::query::Query;
 use gust_config::options::gateway::{DEFAULT_PORT, RemoteGateway};
 use serde_json::{Map, Value, json};
@@ -96,6 +97,28 @@ pub fn stats(server: &Server) -> Vec<Value> {
         }))
     };
     clusters(server).into_iter().filter_map(of).collect()
+}
+
+/// How many servers are connected of each other cluster that is configured or was learned.
+pub fn servers(server: &Server) -> BTreeMap<String, usize> {
+    let options = server.options.load();
+    let others = options.gateway.gateways.iter().filter(|r| r.name != options.gateway.name);
+    let mut all: BTreeMap<String, usize> = others.map(|remote| (remote.name.clone(), 0)).collect();
+    all.extend(clusters(server).into_iter().map(|(name, peers)| (name, peers.len())));
+    all
+}
+
+/// The series of gateways in `/metrics`.
+pub fn metrics(server: &Server, e: &mut Exposition) {
+    if !server.gateways.is_on {
+        return;
+    }
+    let unreached = server.gateways.mesh().unreached().len();
+    e.single("gust_gateway_unreached", Kind::Gauge, "Addresses without a connection", unreached);
+    e.family("gust_gateway_servers", Kind::Gauge, "Connected servers of another cluster");
+    for (name, count) in servers(server) {
+        e.sample("gust_gateway_servers", &[("cluster", name.as_str())], count);
+    }
 }
 
 /// `gateway` of `/varz`, `{}` without one.

@@ -32,6 +32,7 @@ pub async fn metrics(server: &Arc<Server>, query: &gust_admin::query::Query) -> 
     }
     connections(server, &mut e);
     super::doctorz::metrics(server, &mut e);
+    super::gatewayz::metrics(server, &mut e);
     super::leafz::metrics(server, &mut e);
     jetstream(server, &mut e).await;
     let mut reply = Reply::text(200, e.finish());

@@ -60,7 +60,7 @@ impl ServerInfo {
 pub fn feature_flags(o: &gust_config::Options) -> Value {
     let mut flags = Map::new();
     for (name, on) in [
-        ("js_ack_fc_v2", false),
+        ("js_ack_fc_v2", o.gateway.listen.is_set()),
         ("js_api_reply_v2", false),
         ("js_raft_delete_range", true),
         ("js_snapshot_sources", false),

@@ -218,6 +218,7 @@ fn who_does_not_belong_is_refused_by_name() {
     let terms = format!("reject_unknown: true, authorization {{ user: u, password: p }}, {known}");
     let home = single("home", &terms, "");
     assert_eq!(get(&home, "/gatewayz")["unreached"], json!(["127.0.0.1:1"]));
+    assert!(home.get("/metrics").unwrap().1.contains("gust_gateway_servers{cluster=\"friend\"} 0"));
     let way = to(&home).replace("//", "//u:p@");
     let route = format!(
         "cluster {{ port: -1, routes: [\"nats://127.0.0.1:{}\"] }}",
