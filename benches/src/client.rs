@@ -194,8 +194,10 @@ impl Client {
 
     /// A request with an inbox of its own; returns headers and payload.
     pub fn request(&mut self, subject: &str, payload: &str) -> Result<Vec<u8>> {
+        static REQUESTS: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
+        let n = REQUESTS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let text = format!(
-            "SUB _INBOX.req 90\r\nUNSUB 90 1\r\nPUB {subject} _INBOX.req {}\r\n{payload}\r\n",
+            "SUB _INBOX.r{n} 90\r\nUNSUB 90 1\r\nPUB {subject} _INBOX.r{n} {}\r\n{payload}\r\n",
             payload.len()
         );
         self.send(text.as_bytes())?;
