@@ -135,7 +135,8 @@ impl Request {
             if begun.elapsed() >= PATIENCE {
                 return Err(self.unserved(e));
             }
-            tokio::time::sleep(10 * LOOK).await;
+            // An election or a hand-over is mostly over in a few milliseconds.
+            tokio::time::sleep((begun.elapsed() / 4).clamp(LOOK / 5, 10 * LOOK)).await;
         }
     }
 
