@@ -1,7 +1,8 @@
 //! Which stores the cluster takes, this one among them. `gust_node::ledger` decides; here the
 //! ledger is kept, and a store that is refused is put aside.
 //!
-//! No raft message goes to a server that is refused, so it can neither vote nor win.
+//! No raft message goes to a server that is refused or is taken from it, so
+//! it can neither vote nor win.
 
 use crate::clock;
 use crate::health::{Board, Cause, Kind, Reason};
@@ -12,7 +13,7 @@ use gust_cluster::frame::{self, put_json};
 use gust_cluster::history::History;
 use gust_jetstream::registry::{LEVEL, Registry};
 use gust_node::Assets;
-use gust_node::ledger::{Ledger, too_old};
+use gust_node::ledger::{Ledger, REMOVED, too_old};
 use gust_storage::disk::Disk;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -63,7 +64,7 @@ pub fn barred(disk: &dyn Disk, name: &str) -> Option<Finding> {
 
 /// Whether a server that is barred for this reason begins anew without a person.
 pub fn has_expired(why: &Finding) -> bool {
-    why.kind == Fault::ServerRemoved && clock::wall() - why.since > BAN
+    why.what == REMOVED && clock::wall() - why.since > BAN
 }
 
 /// Where stores are kept that were in `root` before.
@@ -177,6 +178,18 @@ impl Admission {
             let refuse = Join::Refuse { why, kind, node };
             peer.control.say(|out| put_json(out, frame::Kind::Join, &refuse));
         }
+        false
+    }
+
+    /// Whether this server is to believe `peer`, which it admits, that it is refused itself. One
+    /// that was rescued by mistake must not turn off a cluster that has a quorum.
+    pub fn obeys(&self, assets: &Assets, peer: &Peer, kind: Fault, why: &str) -> bool {
+        if kind != Fault::ServerRemoved || why == REMOVED || assets.leader() == 0 {
+            return true;
+        }
+        let why = "it was rescued, and is a second cluster beside this one, which has a quorum";
+        tracing::error!("JetStream: {}: {why}", peer.about().name());
+        self.note(peer, refusal(Fault::StoreCopied, peer.about().name(), why.to_owned()));
         false
     }
 

@@ -311,11 +311,6 @@ fn is_ours(js: &JetStream, cluster: &found::Cluster) -> bool {
     founders.all(|(member, replica)| node(replica).is_none_or(|node| node == Some(*member)))
 }
 
-/// Whether a rescue here gave that store up: what it remembers does not count.
-fn is_lost(js: &JetStream, node: NodeId) -> bool {
-    js.cluster.as_ref().is_some_and(|cluster| cluster.admission.lost().contains(&name_of(node)))
-}
-
 fn no_leader() -> Reason {
     Reason::server(Kind::JetStream, "JetStream has not established contact with a meta leader")
 }
@@ -358,9 +353,7 @@ impl Runner {
             {
                 self.tell(Input::Join(replica, Vec::new()));
             }
-            News::Join(from, Join::Refuse { why, kind, node })
-                if node == self.node && !is_lost(js, from) =>
-            {
+            News::Join(_, Join::Refuse { why, kind, node }) if node == self.node => {
                 let why = admission::refusal(kind, &self.server.name, why);
                 self.server.extensions.get::<Barred>().0.lock().get_or_insert(why);
                 self.server.routes.stir();

@@ -46,6 +46,8 @@ struct Session {
     buf: BytesMut,
     /// What the handshake left in `buf` was looked at.
     began: bool,
+    /// The store of the peer was found to be one that may take part.
+    admitted: bool,
     /// Bytes the frame at the start of `buf` takes.
     need: usize,
     /// Where a compressed body is unpacked, and a part of a frame waits for its buffer.
@@ -75,6 +77,7 @@ pub fn start(shard: &Rc<Shard>, peer: Arc<Peer>, link: Arc<Link>, inbound: Inbou
         inbound,
         buf,
         began: false,
+        admitted: false,
         raft: shell::RaftBatch::default(),
         need: 0,
         room: Vec::new(),
@@ -340,13 +343,12 @@ impl Session {
             // The rest is about the streams of a cluster.
             _ if self.routes.is_gateway => None,
             Kind::Forward => self.traffic.forward(&self.shard, body),
+            Kind::Raft if !self.is_admitted() => Some(()),
             Kind::Raft => {
                 cluster::take_messages(&self.shard.server, &self.peer, body, &mut self.raft)
             }
             Kind::Found => Found::read(body).map(|f| self.heard(|from| News::Found(from, f))),
-            Kind::Join => {
-                frame::read_json::<Join>(body).map(|j| self.heard(|from| News::Join(from, j)))
-            }
+            Kind::Join => frame::read_json(body).map(|join| self.join(join)),
             kind @ (Kind::ViewRequest
             | Kind::View
             | Kind::PagesRequest
@@ -355,6 +357,27 @@ impl Session {
             other => return Err(frame::FrameError::UnknownKind(other as u8)),
         };
         done.ok_or(frame.malformed())
+    }
+
+    fn is_admitted(&mut self) -> bool {
+        if !self.admitted
+            && let Some(js) = self.shard.server.jetstream.get()
+            && let Some((cluster, node)) = js.cluster.as_ref().zip(cluster::of(&self.peer))
+        {
+            self.admitted = cluster.admission.admits(&js.assets, &self.peer, node);
+        }
+        self.admitted
+    }
+
+    fn join(&mut self, join: Join) {
+        if let Join::Refuse { kind, why, .. } = &join {
+            let Some(js) = self.shard.server.jetstream.get() else { return };
+            let Some(cluster) = &js.cluster else { return };
+            if !self.is_admitted() || !cluster.admission.obeys(&js.assets, &self.peer, *kind, why) {
+                return;
+            }
+        }
+        self.heard(|from| News::Join(from, join));
     }
 
     /// The peer speaks of the cluster's streams.

@@ -138,3 +138,29 @@ async fn one_survivor_is_rescued_and_the_cluster_grows_again() {
     first.kill().unwrap();
     assert_eq!(store(&user, "S.x", "4").await, 4);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_that_is_rescued_does_not_turn_the_cluster_off() {
+    let Site { mut cluster, user, .. } = three().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    let backup = third.dir().join("backup");
+    third.stop().unwrap();
+    copy(&third.store, &backup);
+    third.launch().unwrap();
+    for other in [&*first, &*second] {
+        let others = || get(other, "/jsz")["meta_cluster"]["replicas"].clone();
+        until(
+            || others().to_string(),
+            || others()[1]["name"] == "n3" && others()[1]["current"] == true,
+        );
+    }
+    wait_for_leader(third);
+    third.kill().unwrap();
+    copy(&backup, &third.store);
+    assert_eq!(on_store(third, "cluster rescue --lost n1,n2 --force").0, 0);
+    third.launch().unwrap();
+    finds(third, "server_removed", "n1", "");
+    finds(first, "store_copied", "n3", "");
+    third.kill().unwrap();
+    assert_eq!(store(&user, "S.x", "2").await, 2);
+}

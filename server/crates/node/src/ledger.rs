@@ -13,6 +13,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
+/// Why a server is refused whose streams all moved to others.
+pub const REMOVED: &str = "it was removed from the cluster";
+
 const FILE: &str = "meta/ledger";
 /// Kind of the one frame that the file holds, with JSON in it.
 const KIND: u8 = 72;
@@ -56,9 +59,11 @@ impl Ledger {
         told: Option<Run>,
     ) -> Result<(), (Fault, String)> {
         let Gust { node, history, level, .. } = other;
-        if self.lost.contains(node) || registry.removed().iter().any(|s| s.node == *node) {
-            self.seen.remove(node);
-            return Err((Fault::ServerRemoved, "it was removed from the cluster".to_owned()));
+        let removed = registry.removed().iter().find(|s| s.node == *node);
+        if self.lost.contains(node) || removed.is_some_and(|s| registry.is_given_up(s.replica)) {
+            return Err((Fault::ServerRemoved, "`gust cluster rescue` gave it up".to_owned()));
+        } else if removed.is_some() {
+            return Err((Fault::ServerRemoved, REMOVED.to_owned()));
         }
         if self.seen.get(node).is_some_and(|seen| history.lacks(seen)) {
             let why = "its store is a copy or an old backup: it has forgotten what it did since";

@@ -31,6 +31,8 @@ pub struct Standing {
     level: u32,
     leaving: BTreeSet<u64>,
     removed: Vec<Server>,
+    /// Those of them that a rescue gave up.
+    given_up: BTreeSet<u64>,
 }
 
 impl Registry {
@@ -57,6 +59,11 @@ impl Registry {
     /// Servers that were removed.
     pub fn removed(&self) -> &[Server] {
         &self.standing.removed
+    }
+
+    /// Whether a server was removed by a rescue, with all that it had.
+    pub fn is_given_up(&self, replica: u64) -> bool {
+        self.standing.given_up.contains(&replica)
     }
 
     /// Whether a server is leaving or was removed.
@@ -93,6 +100,9 @@ impl Registry {
                 }
             }
             ClusterChange::Removed(replica) => {
+                if self.active().any(|s| s.replica == replica) {
+                    self.standing.given_up.insert(replica);
+                }
                 self.standing.leaving.remove(&replica);
                 self.standing.removed.extend(self.servers.remove(&replica));
             }
