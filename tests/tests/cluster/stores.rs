@@ -164,3 +164,25 @@ async fn a_backup_that_is_rescued_does_not_turn_the_cluster_off() {
     third.kill().unwrap();
     assert_eq!(store(&user, "S.x", "2").await, 2);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_that_was_not_mounted_once_comes_back() {
+    let Site { mut cluster, user, .. } = three().await;
+    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
+    store(&user, "OWN.x", "1").await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    let mut other = third.dir().join("empty");
+    for messages in [1, 2] {
+        std::mem::swap(&mut third.store, &mut other);
+        third.kill_and_restart().unwrap();
+        holds(third, messages).await;
+        wait_for_leader(third);
+        settles(&user, "S", 1, |on| on == ["n1", "n2", "n3"]).await;
+    }
+    let peers = async || get(first, "/raftz")["$SYS"]["_meta_"]["peers"].clone();
+    let id = get(third, "/raftz")["$SYS"]["_meta_"]["id"].as_str().unwrap().to_owned();
+    eventually(peers, |all| all[&id]["voter"] == true && all.as_object().unwrap().len() == 2).await;
+    wait_until_equal(&user, "S", 3).await;
+    second.kill().unwrap();
+    assert_eq!((store(&user, "S.x", "2").await, store(&user, "OWN.x", "2").await), (2, 2));
+}

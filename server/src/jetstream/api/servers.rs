@@ -48,10 +48,13 @@ impl Request {
         }
     }
 
-    /// The newest server with this name or peer id.
+    /// The server with this name or peer id.
     pub(super) fn server_called(&self, name: &str) -> Result<u64, ApiError> {
-        let mut all = self.js.assets.servers().into_iter().map(|s| s.replica);
-        all.rfind(|s| self.is_called(*s, name)).ok_or_else(error::cluster_server_not_member)
+        let all: Vec<u64> =
+            self.js.assets.read(|r| r.active().chain(r.servers()).map(|s| s.replica).collect());
+        all.into_iter()
+            .find(|s| self.is_called(*s, name))
+            .ok_or_else(error::cluster_server_not_member)
     }
 
     fn server_meant(&self, e: &Endpoint<'_>) -> Result<u64, ApiError> {

@@ -8,7 +8,7 @@ use crate::jetstream::{JetStream, fleet, shell};
 use crate::server::Server;
 use gust_cluster::doctor::Fault;
 use gust_jetstream::registry::{Asset, AssetChange, ClusterChange, Registry, server_of};
-use gust_node::assets::META_GROUP;
+use gust_node::assets::{self, META_GROUP};
 use gust_node::balance::hand_overs;
 use gust_node::condition::{Condition, Progress};
 use gust_node::engine::Input;
@@ -195,9 +195,10 @@ struct Round<'a> {
 impl Round<'_> {
     /// New servers for streams on those that are out or long `gone`, and for the groups that are
     /// `short` of replicas, which are in order.
-    fn moves(&self, gone: Vec<u64>, short: &[u64]) -> Vec<AssetChange> {
+    fn moves(&self, mut gone: Vec<u64>, short: &[u64]) -> Vec<AssetChange> {
         let mut fleet = fleet::fleet(self.server, self.js, self.registry);
         fleet.out.extend(&self.lost);
+        gone.extend(self.registry.servers().filter(|s| self.is_replaced(s)).map(|s| s.replica));
         let shunned = [fleet.out.as_slice(), &gone].concat();
         fleet.avoided = gone;
         if shunned.is_empty() && short.is_empty() {
@@ -225,13 +226,24 @@ impl Round<'_> {
         self.registry.all().filter(is_due).filter(can).filter_map(placed).take(room).collect()
     }
 
-    /// Servers go for good once nothing depends on them.
+    /// Whether another store works under its name, and it does not.
+    fn is_replaced(&self, s: &assets::Server) -> bool {
+        let works = |s: &assets::Server| self.working.contains(&s.replica);
+        !works(s) && self.registry.successor(s).is_some_and(works)
+    }
+
+    /// Servers go for good once nothing depends on them. A volume that was not mounted once
+    /// gets its name back.
     fn departures(&self, survey: &Survey) -> impl Iterator<Item = AssetChange> {
         let r = self.registry;
         r.servers().filter_map(move |s| {
             let id = s.replica;
-            let is_replaced = !self.working.contains(&id)
-                && r.successor(s).is_some_and(|new| self.working.contains(&new.replica));
+            if self.working.contains(&id)
+                && r.successor(s).is_some_and(|new| !self.working.contains(&new.replica))
+            {
+                return Some(AssetChange::Cluster(ClusterChange::Returned(id)));
+            }
+            let is_replaced = self.is_replaced(s);
             let votes =
                 id == self.js.assets.replica() || survey.registry.on(id).is_some_and(|o| o.votes);
             let is_needed =

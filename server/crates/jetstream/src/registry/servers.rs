@@ -6,7 +6,7 @@
 
 use super::{Applied, Registry, Server};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The highest level that this version understands. A leader writes only records that the level of
 /// its cluster has. Level 2 brought [`ClusterChange`], `Abandoned` and `Written`.
@@ -20,6 +20,8 @@ pub enum ClusterChange {
     Leaving(u64),
     /// It has gone.
     Removed(u64),
+    /// It is back, and the store that came under its name meanwhile is not there.
+    Returned(u64),
     /// The level rises to this.
     Level(u32),
 }
@@ -30,6 +32,8 @@ pub enum ClusterChange {
 pub struct Standing {
     level: u32,
     leaving: BTreeSet<u64>,
+    /// Stores that took their name back, with the newest replica there was then.
+    returned: BTreeMap<u64, u64>,
     removed: Vec<Server>,
     /// Those of them that a rescue gave up.
     given_up: BTreeSet<u64>,
@@ -46,9 +50,16 @@ impl Registry {
         self.servers().filter(|s| !self.is_leaving(s.replica) && self.successor(s).is_none())
     }
 
-    /// The newer store that came under the name of `server`.
+    /// The store that has taken the name of `server`: a newer one, or one that returned.
     pub fn successor(&self, server: &Server) -> Option<&Server> {
-        self.servers().filter(|s| s.name == server.name && s.replica > server.replica).last()
+        let rank = |s: &&Server| {
+            self.standing
+                .returned
+                .get(&s.replica)
+                .map_or((s.replica, false), |newest| (*newest, true))
+        };
+        let last = self.servers().filter(|s| s.name == server.name).max_by_key(rank);
+        last.filter(|s| s.replica != server.replica)
     }
 
     /// Whether a server is to go and has not yet.
@@ -105,6 +116,12 @@ impl Registry {
                 }
                 self.standing.leaving.remove(&replica);
                 self.standing.removed.extend(self.servers.remove(&replica));
+            }
+            ClusterChange::Returned(replica) => {
+                let name = |id: &u64| self.servers.get(id).map(|s| &s.name);
+                self.standing.returned.retain(|id, _| name(id) != name(&replica));
+                let newest = self.servers.keys().next_back().copied().unwrap_or(replica);
+                self.standing.returned.insert(replica, newest);
             }
             ClusterChange::Level(level) => self.standing.level = self.standing.level.max(level),
         }

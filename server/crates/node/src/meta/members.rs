@@ -71,8 +71,8 @@ impl Meta {
                 return;
             }
             None if !group.members().voters_outgoing.is_empty() => return,
-            None if let Some(change) = replaced(group, &self.assets.servers()) => change,
-            None if let Some(replica) = left_out(group, &self.assets.servers()) => {
+            None if let Some(change) = self.assets.read(|r| replaced(group, r)) => change,
+            None if let Some(replica) = self.assets.read(|r| left_out(group, r)) => {
                 self.fresh.insert(replica);
                 one(ConfChangeType::AddLearnerNode, replica)
             }
@@ -140,22 +140,22 @@ pub(super) fn give_vote(group: &mut Group, to: u64) {
 }
 
 /// A server that is recorded and no member: it had forgotten something and went, and who led did
-/// not come to let it in again. One that another took the place of does not come back.
-fn left_out(group: &Group, servers: &[Server]) -> Option<u64> {
+/// not come to let it in again. One that another took the place of does not, until it returns.
+fn left_out(group: &Group, registry: &Registry) -> Option<u64> {
     let members = group.members();
     let is_member = |id: &u64| members.voters.contains(id) || members.learners.contains(id);
-    let is_last = |s: &&Server| !servers.iter().any(|o| o.name == s.name && o.replica > s.replica);
+    let is_last = |s: &&Server| registry.successor(s).is_none();
     let can = members.voters_outgoing.is_empty();
-    let mut left = servers.iter().filter(is_last).map(|s| s.replica).filter(|id| !is_member(id));
+    let mut left =
+        registry.servers().filter(is_last).map(|s| s.replica).filter(|id| !is_member(id));
     left.next().filter(|_| can)
 }
 
 /// A server came under the name of one that voted, with an empty store: it votes in its place.
-fn replaced(group: &Group, servers: &[Server]) -> Option<ConfChangeV2> {
+fn replaced(group: &Group, registry: &Registry) -> Option<ConfChangeV2> {
     let members = group.members();
-    let name = |id: u64| servers.iter().find(|s| s.replica == id).map(|s| &s.name);
-    let takes = |old: u64, new: u64| match name(old) {
-        Some(known) => new > old && name(new) == Some(known),
+    let takes = |old: u64, new: u64| match registry.servers().find(|s| s.replica == old) {
+        Some(known) => registry.successor(known).is_some_and(|s| s.replica == new),
         // It went before it said who it is.
         None => !group.follows(old, u64::MAX),
     };
