@@ -1,6 +1,7 @@
 //! The file in which a server of a cluster keeps the [`History`] of its store and what it knows
-//! of the others'. It is written in place, so it needs no room; one that is damaged counts as
-//! empty, which proves nothing against anybody.
+//! of the others'. It is written in place, so it needs no room; and twice, so that a torn or
+//! damaged copy costs nothing. Both say the same: an older one would make the store look like a
+//! backup. With both damaged it counts as empty, which proves nothing against anybody.
 
 use bytes::{BufMut, BytesMut};
 use gust_cluster::doctor::{Fault, Finding};
@@ -17,9 +18,9 @@ use std::io;
 pub const REMOVED: &str = "it was removed from the cluster";
 
 const FILE: &str = "meta/ledger";
-/// Kind of the one frame that the file holds, with JSON in it.
+/// Kind of the one frame that a copy holds, with JSON in it.
 const KIND: u8 = 72;
-/// Bytes of the file: enough for 255 servers, as many as a group can have.
+/// Bytes of a copy: enough for 255 servers, as many as a group can have.
 const SIZE: usize = 32 << 10;
 
 /// See the module documentation. Stores are named by their ids, hexadecimal.
@@ -41,13 +42,13 @@ pub struct Ledger {
 impl Ledger {
     /// That of the store on `disk`.
     pub fn read(disk: &dyn Disk) -> Self {
-        let read = || {
+        let read = |at: u64| {
             let mut bytes = vec![0; SIZE];
-            disk.open(FILE, OpenMode::Read).ok()?.read_exact_at(&mut bytes, 0).ok()?;
+            disk.open(FILE, OpenMode::Read).ok()?.read_exact_at(&mut bytes, at).ok()?;
             let frame = record::read_frame(&bytes).ok().filter(|frame| frame.kind == KIND)?;
             serde_json::from_slice(frame.body).ok()
         };
-        read().unwrap_or_default()
+        read(0).or_else(|| read(SIZE as u64)).unwrap_or_default()
     }
 
     /// Whether another server may take part, by what it says of itself; if not, why. `told`: the
@@ -88,16 +89,18 @@ impl Ledger {
         let (json, mut bytes) = (serde_json::to_vec(self)?, BytesMut::new());
         record::put_frame(&mut bytes, KIND, 0, |b| b.put_slice(&json));
         let whole = disk.open(FILE, OpenMode::ReadWrite).and_then(|file| {
-            file.read_exact_at(&mut [0], SIZE as u64 - 1)?;
+            file.read_exact_at(&mut [0], 2 * SIZE as u64 - 1)?;
             Ok(file)
         });
         if let Ok(file) = whole {
             file.write_all_at(&bytes, 0)?;
+            file.sync()?;
+            file.write_all_at(&bytes, SIZE as u64)?;
             return file.sync();
         }
         bytes.resize(SIZE, 0);
         let file = disk.open(FILE, OpenMode::Truncate)?;
-        file.write_all_at(&bytes, 0)?;
+        file.write_all_at(&bytes.repeat(2), 0)?;
         file.sync()?;
         disk.sync_dir("meta")
     }
@@ -127,6 +130,8 @@ mod tests {
         let disk = disk.crash(1);
         assert_eq!(Ledger::read(&disk), ledger);
         disk.flip_bit(FILE, 40, 1).unwrap();
+        assert_eq!(Ledger::read(&disk), ledger);
+        disk.flip_bit(FILE, SIZE as u64 + 40, 1).unwrap();
         assert_eq!(Ledger::read(&disk), Ledger::default());
     }
 }
