@@ -125,7 +125,9 @@ impl Cluster {
         if replica == js.assets.replica() && replica > 0 {
             return Some((here.name.clone(), name_of(js.identity.lock().node)));
         }
-        let recorded = js.assets.servers().into_iter().find(|s| s.replica == replica);
+        let recorded = js
+            .assets
+            .read(|r| r.servers().chain(r.removed()).find(|s| s.replica == replica).cloned());
         let recorded = recorded.map(|s| (s.name, s.node));
         recorded.or_else(|| {
             let peer = self.peer(replica)?;

@@ -96,7 +96,9 @@ pub(super) fn rescue(server: &CliOptions, names: &[String], force: bool) -> Resu
         text += &format!("goes on without them, and may lack its latest changes: {what}\n");
     }
     store.assets.read(|r| {
-        for asset in r.all().filter(|a| a.holders().iter().all(|s| lost.contains(s))) {
+        for asset in
+            r.all().filter(|a| a.holders().iter().chain(&a.servers()).all(|s| lost.contains(s)))
+        {
             text +=
                 &format!("only they have it; delete it or restore a backup: {}\n", label(asset));
         }

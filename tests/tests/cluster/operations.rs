@@ -159,6 +159,12 @@ async fn streams_are_moved_evacuated_called_back_and_given_up() {
     finds(&site.cluster.servers[0], "no_quorum", "", "S");
     let offline = async || ask(&user, "STREAM.INFO.S", json!({})).await.unwrap_or_default();
     eventually(offline, |answer| answer["error"]["err_code"] == 10118).await;
+    api(&system, "SERVER.EVACUATE", json!({ "peer": "n2" })).await;
+    let early = async || {
+        ask(&user, "STREAM.PEER.REMOVE.S", json!({ "peer": "n2" })).await.unwrap_or_default()
+    };
+    eventually(early, |answer| answer["error"]["err_code"] == 10118).await;
+    api(&system, "SERVER.REMOVE", json!({ "peer": "n2" })).await;
     api(&user, "STREAM.PEER.REMOVE.S", json!({ "peer": "n2" })).await;
     assert_eq!(store(&user, "S.x", "anew").await, 1);
     api(&system, "ACCOUNT.PURGE.A", json!({})).await;

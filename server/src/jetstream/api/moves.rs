@@ -70,11 +70,15 @@ impl Request {
     }
 
     /// PEER.REMOVE of a stream's only server, which is offline: the stream begins anew on another
-    /// one, without messages and consumers.
+    /// one, without messages and consumers. Not for a server that may just be restarting.
     pub(super) async fn give_up(&self, e: &Endpoint<'_>, old: &Asset) -> Answer {
-        let is_connected = old.holders().iter().any(|server| self.js.there().contains(server));
-        if is_connected || !matches!(e, Endpoint::StreamPeerRemove { .. }) {
-            return Err(error::stream_offline());
+        let is_active =
+            |server: u64| self.js.assets.read(|r| r.active().any(|s| s.replica == server));
+        if old.holders().into_iter().any(is_active)
+            || !matches!(e, Endpoint::StreamPeerRemove { .. })
+        {
+            let why = "stream is offline: bring its server back, or remove that from the cluster first to give the messages up";
+            return Err(ApiError { description: why.into(), ..error::stream_offline() });
         }
         let _change = self.enter().await?;
         let _claim = self.js.claims.claim(&old.account, &old.config.name).await;

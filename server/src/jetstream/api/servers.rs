@@ -77,7 +77,7 @@ impl Request {
         }
     }
 
-    /// SERVER.EVACUATE: each of its streams moves that another server can take.
+    /// SERVER.EVACUATE: each of its streams moves that has a quorum and a server to go to.
     async fn evacuate_server(&self, e: &Endpoint<'_>) -> Answer {
         let server = self.server_meant(e)?;
         let mut changes: Vec<AssetChange> = self.js.assets.read(|registry| {
@@ -87,7 +87,14 @@ impl Request {
                 let servers = fleet.replace(a)?;
                 Some(AssetChange::Placed { group: a.group, servers, instead: a.target().to_vec() })
             };
-            registry.all().filter(|a| a.is_on(server)).filter_map(placed).collect()
+            let present = fleet::present(&self.js);
+            let has_quorum =
+                |on: Vec<u64>| 2 * on.iter().filter(|s| present.contains(s)).count() > on.len();
+            registry
+                .all()
+                .filter(|a| a.is_on(server) && has_quorum(a.holders()))
+                .filter_map(placed)
+                .collect()
         });
         // They are logged in order.
         if let Some(last) = changes.pop() {

@@ -27,7 +27,8 @@ const START: &str = "start it, or mend the network to it; if it is gone for good
 const THAW: &str = "see whether its process or machine is stopped or overloaded, and whether packets to it are dropped";
 const QUORUM: &str =
     "bring the missing servers back; if they are gone for good: `gust cluster rescue`";
-const OFFLINE: &str = "bring its server back; `nats stream cluster peer-remove` gives the messages up and begins anew elsewhere";
+const OFFLINE: &str =
+    "bring its server back; to give the messages up: `nats req '$JS.API.STREAM.DELETE.<name>' ''`";
 const HEALS: &str =
     "none: the replica is made anew from the others while they have a quorum; check this disk";
 const REPAIR: &str = "put the files back or restore the stream from a backup; `gust store accept-loss` goes on without what is lost";
@@ -256,12 +257,11 @@ impl Look<'_> {
                 let mut left = r.all().filter(|a| a.is_on(s.replica));
                 let Some(Asset { account, config, .. }) = left.next() else { continue };
                 let what = format!(
-                    "it is being removed, and still has '{account} > {}' and {} more",
+                    "it is being removed, and still has streams: '{account} > {}', {} in all",
                     config.name,
-                    left.count()
+                    left.count() + 1
                 );
-                let remedy =
-                    "keep it running until they have moved; delete streams that cannot move";
+                let remedy = "it has to run until they have moved; delete streams that cannot move";
                 self.found.push(Finding::new(Fault::ServerRemoved, &s.name, what, remedy));
             }
         });
