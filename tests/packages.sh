@@ -3,7 +3,8 @@
 # is built, and its server started from what was rendered, with probes and hooks as in Kubernetes.
 # Needs root, for namespaces; touches neither the machine's network nor its images.
 #
-# RELEASE_DIR   a release to test (default: one is built, static but not optimised)
+# RELEASE_DIR   a release to test (default: one is built for this machine, into target/packages-test)
+# RELEASE_PROFILE dev builds that one without optimisation
 # POD_DELETIONS delete so many pods, one a minute, and judge the time without acks
 # OFFICIAL_CHART the directory of the NATS project's chart, to run the image with that too
 # FOREIGN_ONLY  a pattern of checks, matched against packages/NAME
@@ -63,9 +64,9 @@ if ! cmp -s tests/packages/ecosystem/package-lock.json "$tools/installed"; then
 fi
 
 if [ -z "${RELEASE_DIR:-}" ]; then
-    export RELEASE_DIR=${CARGO_TARGET_DIR:-$PWD/target}/packages-dev
+    export RELEASE_DIR=${CARGO_TARGET_DIR:-$PWD/target}/packages-test
     rm -rf "$RELEASE_DIR"
-    RELEASE_PROFILE=dev quiet config/release/build.sh "$(uname -m)"
+    quiet config/release/build.sh "$(uname -m)"
 fi
 GUST_BINARY=$(realpath "$RELEASE_DIR"/gust-*-linux-"$(uname -m)")
 export GUST_BINARY EXPORTER_SOURCE
