@@ -49,6 +49,7 @@ config:
   nats: { tls: { enabled: true, secretName: nats-tls } }
   monitor: { tls: { enabled: true } }
   websocket: { enabled: true }
+  gateway: { enabled: true }
   admin: { enabled: true, tls: { enabled: true, secretName: nats-tls } }
   merge: { max_payload: << 8MB >>, mappings: { from: to } }
 container: { env: { TZ: UTC } }
@@ -60,12 +61,13 @@ global: { labels: { team: messaging }, image: { registry: registry.example.com, 
 config:
   cluster: { enabled: true, replicas: 5, routeURLs: { user: route, password: "p@ss", useFQDN: true } }
   jetstream: { enabled: true, memoryStore: { enabled: true }, merge: { domain: hub } }
+  gateway: { enabled: true }
   resolver: { enabled: true, merge: { type: full } }
   websocket: { enabled: true, ingress: { enabled: true, hosts: [a.example.com], className: nginx, tlsSecretName: a } }
 container: { ports: { nats: { hostPort: 4222 } } }
 serviceAccount: { enabled: true }
 service: { merge: { spec: { type: LoadBalancer } }, ports: { monitor: { enabled: true } } }
-networkPolicy: { enabled: true, monitoring: [{ namespaceSelector: {} }] }
+networkPolicy: { enabled: true, gateways: [{ ipBlock: { cidr: 10.1.0.0/16 } }], monitoring: [{ namespaceSelector: {} }] }
 podTemplate: { topologySpreadConstraints: { topology.kubernetes.io/zone: }, merge: { spec: { priorityClassName: high } } }
 promExporter: { podMonitor: { enabled: true } }
 prometheusRule: { enabled: true }
@@ -82,7 +84,8 @@ REFUSED = {
     "preset=huge": ["/preset", "'nano', 'micro', 'small'"],
     "config.mqtt.enabled=true": ["Set config.jetstream.enabled"],
     "config.mqtt.prot=1": ["/config/mqtt"],
-    "config.gateway.enabled=true": ["no gateway yet"],
+    "config.profiling.enabled=true": ["no profiling yet"],
+    "config.gateway.enabled=true networkPolicy.enabled=true": ["networkPolicy.gateways"],
     "config.nats.tls.enabled=true": ["there is no certificate", "config.nats.tls.secretName"],
     "config.websocket.ingress.enabled=true": ["config.websocket.enabled", "ingress.hosts"],
     "natsBox.enabled=true": ["/natsBox/enabled", "must be false"],
@@ -246,6 +249,7 @@ def secured(image):
     with Workload(render(SECURED)[0] + secrets, image) as workload:
         status, body = workload.pods[0].get("/varz", "monitor", "HTTPS")
         equal((status, json.loads(body)["max_payload"], json.loads(body)["tls_required"]), (200, 8 << 20, True), "varz")
+        Raw(workload.pods[0].port("gateway"), workload.pods[0].address).close()
         login = json.dumps({"username": "console", "password": password(workload.objects, "console")}).encode()
         request = urllib.request.Request(f"https://{workload.pods[0].address}:8322/api/v1/session", login,
                                          {"Content-Type": "application/json", "Sec-Fetch-Site": "same-origin"})

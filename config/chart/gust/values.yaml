@@ -108,8 +108,15 @@ config:
     tls: { enabled: false, secretName: , dir: /etc/nats-certs/mqtt, cert: tls.crt, key: tls.key, merge: {} }
     merge: {}
 
+  # `merge` names the other clusters in `gateways`. They have to reach each pod at an address of
+  # its own; one load balancer for all is not enough.
+  gateway:
+    enabled: false
+    port: 7222
+    tls: { enabled: false, secretName: , dir: /etc/nats-certs/gateway, cert: tls.crt, key: tls.key, merge: {} }
+    merge: {}
+
   # Not in the server yet.
-  gateway: { enabled: false }
   profiling: { enabled: false }
 
   # before the name of the pod, which is the name of the server
@@ -145,6 +152,7 @@ service:
     leafnodes: { enabled: true }
     mqtt: { enabled: true }
     cluster: { enabled: false }
+    gateway: { enabled: false }
     monitor: { enabled: false }
   # merge: { spec: { type: LoadBalancer } }
   merge: {}
@@ -169,8 +177,8 @@ serviceAccount: { enabled: false, name: , merge: {} }
 podDisruptionBudget: { enabled: true, name: , merge: {} }
 
 # Routes only between the servers; clients, and monitoring with the console, from everywhere, or from the
-# NetworkPolicyPeers given here.
-networkPolicy: { enabled: false, clients: [], monitoring: [], merge: {} }
+# NetworkPolicyPeers given here. Gateways only from those given.
+networkPolicy: { enabled: false, clients: [], monitoring: [], gateways: [], merge: {} }
 
 # The server has its metrics on the monitoring port; there is no exporter beside it.
 promExporter:

@@ -4,10 +4,11 @@
 {{- if and .cluster.enabled (not (has (int .cluster.replicas) (list 1 3 5))) }}
 {{- fail (printf "config.cluster.replicas is %d: streams need a majority of the servers, so an even number survives no more failures than one server less, and two none at all. Use 1, 3 or 5." (int .cluster.replicas)) }}
 {{- end }}
-{{- range $name := list "gateway" "profiling" }}
-{{- if index $.Values.config $name "enabled" }}
-{{- fail (printf "config.%s.enabled: version %s of the server has no %s yet. Set it to false." $name $.Chart.AppVersion $name) }}
+{{- if .profiling.enabled }}
+{{- fail "config.profiling.enabled: the server has no profiling yet. Set it to false." }}
 {{- end }}
+{{- if and .gateway.enabled $.Values.networkPolicy.enabled (not $.Values.networkPolicy.gateways) }}
+{{- fail "networkPolicy: a gateway sees all accounts, so its port is not opened to everybody. Name the other clusters in networkPolicy.gateways." }}
 {{- end }}
 {{- if and .mqtt.enabled (not .jetstream.enabled) }}
 {{- fail "config.mqtt.enabled: MQTT keeps its sessions in streams. Set config.jetstream.enabled." }}
@@ -18,7 +19,7 @@
 {{- if and .monitor.tls.enabled (not .nats.tls.enabled) }}
 {{- fail "config.monitor.tls.enabled: monitoring uses the certificate of config.nats.tls. Enable that too." }}
 {{- end }}
-{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "mqtt" "admin" }}
+{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "gateway" "mqtt" "admin" }}
 {{- $block := index $.Values.config $name }}
 {{- if and (dig "enabled" true $block) $block.tls.enabled (not $block.tls.secretName) (not $block.tls.merge) }}
 {{- fail (printf "config.%s.tls.enabled: there is no certificate. Name its Secret in config.%s.tls.secretName." $name $name) }}

@@ -26,7 +26,7 @@ websocket:
   {{- end }}
 {{- end }}
 {{- end }}
-{{- range $name, $block := pick . "leafnodes" "mqtt" "admin" }}
+{{- range $name, $block := pick . "leafnodes" "gateway" "mqtt" "admin" }}
 {{- if .enabled }}
 {{ $name }}:
   port: {{ .port }}
@@ -35,6 +35,8 @@ websocket:
   {{- end }}
   {{- if eq $name "leafnodes" }}
   no_advertise: true
+  {{- else if eq $name "gateway" }}
+  name: {{ dig "name" ($.Values.statefulSet.name | default (include "gust.fullname" $)) ($.Values.config.cluster.merge | default dict) }}
   {{- else if eq $name "admin" }}
   host: {{ ternary "0.0.0.0" "127.0.0.1" .tls.enabled }}
   users: [{{ dict "user" "console" "role" "admin" "password" (include "gust.passwords" $ | fromJson).console | toJson }}]
@@ -152,7 +154,7 @@ accounts: {{ toJson . }}
 {{- define "gust.conf" -}}
 {{- $config := include "gust.config" . | fromYaml }}
 {{- with $config.Error }}{{ fail . }}{{ end }}
-{{- range $name := list "websocket" "cluster" "jetstream" "resolver" "leafnodes" "mqtt" "admin" }}
+{{- range $name := list "websocket" "cluster" "jetstream" "resolver" "leafnodes" "gateway" "mqtt" "admin" }}
 {{- if hasKey $config $name }}
 {{- $_ := set $config $name (mergeOverwrite (index $config $name) (deepCopy (index $.Values.config $name "merge" | default dict))) }}
 {{- end }}

@@ -64,7 +64,7 @@ labels:
 {{- define "gust.ports" -}}
 {{- with .Values.config }}
 nats: {{ .nats.port }}
-{{- range $name, $block := pick . "websocket" "leafnodes" "mqtt" }}
+{{- range $name, $block := pick . "websocket" "leafnodes" "gateway" "mqtt" }}
 {{- if $block.enabled }}
 {{ $name }}: {{ $block.port }}
 {{- end }}
@@ -98,7 +98,7 @@ monitor: {{ .monitor.port }}
 
 {{- /* Mounted certificates: name, directory, and the source as a volume has it. */ -}}
 {{- define "gust.certificates" -}}
-{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "mqtt" "admin" }}
+{{- range $name := list "nats" "websocket" "cluster" "leafnodes" "gateway" "mqtt" "admin" }}
 {{- $block := index $.Values.config $name }}
 {{- if and (dig "enabled" true $block) $block.tls.enabled $block.tls.secretName }}
 - { name: {{ $name }}-tls, dir: {{ $block.tls.dir }}, source: { secret: { secretName: {{ $block.tls.secretName }} } } }

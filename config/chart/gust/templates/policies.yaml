@@ -23,7 +23,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
   - ports:
-    {{- range $name, $port := omit $ports "cluster" "monitor" "admin" }}
+    {{- range $name, $port := omit $ports "cluster" "gateway" "monitor" "admin" }}
     - { port: {{ $name }} }
     {{- end }}
     {{- with .Values.networkPolicy.clients }}
@@ -34,6 +34,10 @@ spec:
     {{- with $.Values.networkPolicy.monitoring }}
     from: {{ toJson . }}
     {{- end }}
+  {{- end }}
+  {{- if $ports.gateway }}
+  - ports: [{ port: gateway }]
+    from: {{ toJson .Values.networkPolicy.gateways }}
   {{- end }}
   {{- if $ports.cluster }}
   - ports: [{ port: cluster }]
