@@ -201,6 +201,8 @@ pub struct Way {
     pub link: Arc<Link>,
     /// Name of the server, for traces.
     pub server: String,
+    /// It has the feature [`LEAFS`](gust_cluster::msg::LEAFS).
+    knows_leafs: bool,
     /// The connection's number of the account.
     account: u32,
     /// The server knows all of the account's interest: answers will find their way.
@@ -215,13 +217,14 @@ impl Way {
     pub fn new(
         link: &Arc<Link>,
         server: &str,
+        knows_leafs: bool,
         account: &str,
         permissions: Option<Arc<Permissions>>,
     ) -> Self {
         let number = link.accounts.fetch_add(1, Relaxed);
         link.say(|out| frame::put_account(out, number, account));
         let (server, open) = (server.to_owned(), AtomicBool::new(false));
-        Self { link: link.clone(), server, account: number, open, permissions }
+        Self { link: link.clone(), server, knows_leafs, account: number, open, permissions }
     }
 
     /// Messages may be sent from now on.
@@ -286,7 +289,8 @@ impl Way {
         owner: Option<&Bytes>,
         held: bool,
     ) -> (Pushed, usize) {
-        let m = Msg { account: self.account, ..*m };
+        let leaf = if self.knows_leafs { m.leaf } else { &[] };
+        let m = Msg { account: self.account, leaf, ..*m };
         if !m.fits() {
             return (Pushed::Closed, 0);
         }

@@ -121,7 +121,10 @@ pub fn about(server: &Server, routes: &Routes) -> About {
         gust: Some(Gust {
             proto: PROTOCOLS,
             gateway,
-            features: vec![gust_cluster::forward::GATES.to_owned()],
+            features: vec![
+                gust_cluster::forward::GATES.to_owned(),
+                gust_cluster::msg::LEAFS.to_owned(),
+            ],
             pool_size: usize::try_from(cluster.pool_size).unwrap_or(1),
             accounts: cluster.accounts.clone(),
             compression: cluster.compression.mode.clone(),

@@ -183,8 +183,14 @@ impl Peer {
         if let Some(way) = ways.get(account) {
             return Some((way.clone(), false));
         }
-        let way =
-            Arc::new(Way::new(self.link_of(account)?, self.about().name(), account, permissions));
+        let knows_leafs = self.has_feature(gust_cluster::msg::LEAFS);
+        let way = Arc::new(Way::new(
+            self.link_of(account)?,
+            self.about().name(),
+            knows_leafs,
+            account,
+            permissions,
+        ));
         ways.insert(account.to_owned(), way.clone());
         Some((way, true))
     }

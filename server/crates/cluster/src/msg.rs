@@ -23,6 +23,8 @@ const GATED_PUBLISH: u8 = 8;
 const GATED_CONSUMER: u8 = 16;
 /// It came from a leafnode.
 const FROM_LEAF: u8 = 32;
+/// The feature of servers that know this flag. Others would take the name for payload.
+pub const LEAFS: &str = "leafs";
 
 /// Who does not get a message because its first server sends it to them by itself, once their
 /// leader has changed.

@@ -14,6 +14,8 @@ const JETSTREAM: [&[u8]; 3] = [b"$JS.API.", b"$KV.", b"$OBJ."];
 const REPLICATION: [&str; 2] = ["$JSC.>", "$NRG.>"];
 /// Where the answers go to requests that crossed accounts. Only who was asked knows the rest.
 pub const ANSWER: &[u8] = b"_R_.";
+/// Longer subjects do not cross: the other side would end the connection, and again each time.
+const MAX_SUBJECT: usize = 16 << 10;
 /// What the streams of MQTT take and deliver.
 const MQTT: &[u8] = b"$MQTT.";
 /// What a supercluster of nats-servers puts before reply subjects.
@@ -64,7 +66,9 @@ impl Border {
     /// Whether a message may be sent, for a member of `queue` if that is not empty.
     #[inline]
     pub fn sends(&self, subject: &[u8], queue: &[u8]) -> bool {
-        !self.denies(&self.deny_out, subject) && self.permits(self.dialed, subject, queue)
+        subject.len() <= MAX_SUBJECT
+            && !self.denies(&self.deny_out, subject)
+            && self.permits(self.dialed, subject, queue)
     }
 
     /// What becomes of a message that came, for these queue groups.
@@ -85,6 +89,9 @@ impl Border {
 
     /// Whether the other side is told of interest: only if it could send something for it.
     pub fn announces(&self, subject: &[u8], queue: &[u8]) -> bool {
+        if subject.len() + queue.len() > MAX_SUBJECT {
+            return false;
+        }
         if is_infrastructure(subject) {
             return true;
         }
@@ -200,6 +207,13 @@ mod tests {
         assert_eq!(hub.takes(b"$JS.ACK.s.c.1.1.1.1.1", empty()), Verdict::Drop);
         assert_eq!(hub.hears(b"up.a", b""), Verdict::Violation);
         assert!(!hub.sends(b"work", b"") && !hub.announces(b"secret.*", b""));
+    }
+
+    #[test]
+    fn no_client_breaks_the_connection_with_a_long_subject() {
+        let (border, long) = (Border::default(), [b'a'; MAX_SUBJECT + 1]);
+        assert!(!border.announces(&long, b"") && !border.announces(b"a", &long));
+        assert!(!border.sends(&long, b"") && border.sends(&long[1..], b""));
     }
 
     #[test]

@@ -94,7 +94,7 @@ pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, ParseErro
     }
     let Some(end) = end else { return Ok(Parsed::Incomplete(buf.len() + 1)) };
     let (line, body) = buf.split_at(end + 1);
-    let line = line.trim_ascii_end();
+    let line = line.strip_suffix(b"\n").unwrap_or(line);
     if let Some(args) = line.strip_prefix(b"LMSG ") {
         return message(Words(args), false, (end + 1, body), limits);
     }
@@ -278,6 +278,7 @@ mod tests {
             "HMSG a | q 12 14\r\nNATS/1.0\r\n\r\nhi\r\n",
             "LMSG in $JS.ACK.s@x.c.1.2.3.4.5@a.b@c 0\r\n\r\n",
             "LS+ a.>\r\n",
+            "LS+ \x0c\r\n",
             "LS+ a q 7\r\n",
             "LS- a q\r\n",
         ] {
