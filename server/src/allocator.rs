@@ -16,7 +16,7 @@ unsafe extern "C" {
 /// How often a thread looks whether the server is idle.
 const PERIOD: Duration = Duration::from_secs(2);
 /// A process that used less processor time in a period is idle.
-const IDLE: Duration = Duration::from_millis(40);
+const IDLE: Duration = Duration::from_millis(100);
 
 /// To be called first. The allocator spreads its size classes over huge pages, each resident as
 /// a whole: 70 MiB instead of 29 under a load of small messages, at the same speed.

@@ -308,7 +308,7 @@ impl Session {
         self.need = 0;
         self.streaming = read.more;
         let bytes = chunk.len();
-        self.shard.pace.read(bytes);
+        self.shard.pace.read(bytes, read.more);
         let work = self.consume(chunk).await?;
         if !own {
             self.room.learn(bytes, work, self.shard.pace.budget());

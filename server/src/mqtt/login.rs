@@ -35,7 +35,7 @@ impl Input {
             session.shard.touch(session.client.clone());
         }
         if read.bytes > 0 {
-            session.shard.pace.read(read.bytes);
+            session.shard.pace.read(read.bytes, read.more);
             session.client.last_activity.store(clock::now(), Relaxed);
         }
         self.ended |= read.ended;

@@ -227,7 +227,7 @@ impl Session {
             return Ok(());
         }
         let chunk = self.buf.split().freeze();
-        self.shard.pace.read(chunk.len());
+        self.shard.pace.read(chunk.len(), more);
         let rest = self.consume(chunk, more).await?;
         self.room.clear();
         self.room.extend_from_slice(&rest);

@@ -33,9 +33,10 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// A connection brought this many bytes. Who sends few probably waits for an answer.
-    pub fn read(&self, bytes: usize) {
-        let is_small = bytes < LEAST as usize / 2;
+    /// A connection brought this many bytes and has `more`, or not. Who sends few and pauses
+    /// probably waits for an answer.
+    pub fn read(&self, bytes: usize, more: bool) {
+        let is_small = !more && bytes < FIRST as usize;
         self.large.set(if is_small { 0 } else { self.large.get().saturating_add(1) });
     }
 
@@ -115,10 +116,10 @@ mod tests {
     #[test]
     fn one_small_read_ends_the_long_turns_of_bulk_traffic() {
         let pace = Pace::default();
-        (0..BULK_AFTER).for_each(|_| pace.read(LEAST as usize));
+        (0..BULK_AFTER).for_each(|_| pace.read(LEAST as usize, true));
         assert_eq!(pace.budget(), BULK_BUDGET);
-        pace.read(100);
-        (1..BULK_AFTER).for_each(|_| pace.read(MOST as usize));
+        pace.read(100, false);
+        (1..BULK_AFTER).for_each(|_| pace.read(MOST as usize, false));
         assert_eq!(pace.budget(), BUDGET);
     }
 

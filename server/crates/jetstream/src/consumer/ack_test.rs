@@ -59,7 +59,10 @@ fn ack_none_is_done_on_delivery_and_does_not_listen() {
     assert_eq!(w.state(), "delivered 3/3 floor 3/3 pending [] redelivered {}");
     assert_eq!(w.freed, [(1, 3)]);
     let subject = b"$JS.ACK.S.c.1.1.1.0.0";
-    assert_eq!(w.act(|c, cx| c.on_ack(cx, subject, &"k".into(), b"")), None);
+    assert_eq!(
+        w.act(|c, cx| c.on_ack(cx, &super::AckSubject::parse(subject).unwrap(), &"k".into(), b"")),
+        None
+    );
 }
 
 #[test]

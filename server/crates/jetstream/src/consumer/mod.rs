@@ -454,16 +454,16 @@ impl Consumer {
     pub fn on_ack(
         &mut self,
         cx: &mut Cx<'_>,
-        subject: &[u8],
+        ack: &AckSubject<'_>,
         reply: &Bytes,
         payload: &[u8],
     ) -> Option<Wake> {
         if self.rules.policy == AckPolicy::None {
             return None;
         }
-        match (&mut self.leader, AckSubject::parse(subject)) {
-            (Some(l), Some(ack)) => Some(l.ack(&self.rules, cx, &ack, reply, payload)),
-            _ => Some(Wake::NO),
+        match &mut self.leader {
+            Some(l) => Some(l.ack(&self.rules, cx, ack, reply, payload)),
+            None => Some(Wake::NO),
         }
     }
 

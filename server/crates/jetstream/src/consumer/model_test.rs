@@ -140,7 +140,14 @@ fn finish(mut w: World, created_after: u64, mut seen: BTreeSet<u64>) {
         for e in &out {
             if let Effect::Publish(o) = e {
                 let ack = std::str::from_utf8(&o.reply).unwrap().to_string();
-                w.act(|c, cx| c.on_ack(cx, ack.as_bytes(), &"".into(), b""));
+                w.act(|c, cx| {
+                    c.on_ack(
+                        cx,
+                        &super::AckSubject::parse(ack.as_bytes()).unwrap(),
+                        &"".into(),
+                        b"",
+                    )
+                });
             }
         }
         w.commit();

@@ -197,13 +197,10 @@ impl Stream {
 
     /// A message to an ack subject; `false` if nobody listens there (503).
     pub fn ack(&mut self, subject: &[u8], reply: &Bytes, payload: &[u8], cx: &mut Cx<'_>) -> bool {
-        let Some(name) =
-            AckSubject::parse(subject).and_then(|a| std::str::from_utf8(a.consumer).ok())
-        else {
-            return false;
-        };
+        let Some(ack) = AckSubject::parse(subject) else { return false };
+        let Ok(name) = std::str::from_utf8(ack.consumer) else { return false };
         let f = |c: &mut Consumer, cx: &mut consumer::Cx<'_>| {
-            let wake = c.on_ack(cx, subject, reply, payload);
+            let wake = c.on_ack(cx, &ack, reply, payload);
             (wake.unwrap_or_default(), wake.is_some())
         };
         self.consumers.call(name, &*self.store, &self.facts, cx, f).unwrap_or(false)
