@@ -337,7 +337,8 @@ impl Plane {
         // It would never hear that somebody was locked out, and can still reach the others.
         let is_replicated = who.as_ref().is_some_and(|who| who.source != Source::Config);
         if is_replicated && self.store.is_frozen() && self.control.nodes().len() > 1 {
-            let detail = "JetStream is off on this node, so it hears of no changes: use the console of another one";
+            let detail = "JetStream is off on this node, so it hears of no changes: use the \
+                          console of another one";
             return Err(Problem::new(Kind::Prerequisite, detail));
         }
         let Some(role) = endpoint.role else { return Ok((endpoint, params, who)) };

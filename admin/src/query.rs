@@ -53,7 +53,8 @@ impl Query {
             "" => Ok(0),
             v => v.parse().map_err(|_| {
                 format!(
-                    "Error decoding uint64 for '{key}': strconv.ParseUint: parsing {v:?}: invalid syntax"
+                    "Error decoding uint64 for '{key}': strconv.ParseUint: parsing {v:?}: \
+                     invalid syntax"
                 )
             }),
         }

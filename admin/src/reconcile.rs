@@ -143,7 +143,8 @@ fn check(step: Step, nodes: &[Value], replicas: usize) -> Result<(), Halt> {
         Step::Listeners => fault("listen_fault"),
         Step::Accounts => fault("accounts_fault"),
         Step::Nodes if nodes.len() < replicas => Some(format!(
-            "{} of {replicas} nodes are here. Start the others with the join command, or choose fewer replicas",
+            "{} of {replicas} nodes are here. Start the others with the join command, or choose \
+             fewer replicas",
             nodes.len()
         )),
         Step::Nodes if nodes.windows(2).any(|two| two[0]["version"] != two[1]["version"]) => {
@@ -180,7 +181,12 @@ async fn scale(plane: &Plane, replicas: usize) -> Result<(), Halt> {
             plane.tracker.forget();
         }
         if s.is_moving || s.peers.len() != replicas {
-            open.get_or_insert_with(|| format!("Stream {name} in {account} does not have its {replicas} replicas yet. Cluster shows how far they are, Alerts what holds them up"));
+            open.get_or_insert_with(|| {
+                format!(
+                    "Stream {name} in {account} does not have its {replicas} replicas yet. Cluster \
+                 shows how far they are, Alerts what holds them up"
+                )
+            });
         }
     }
     open.map_or(Ok(()), |why| Err(Halt::Slow(why)))
@@ -244,7 +250,8 @@ async fn round_trip(plane: &Plane, replicas: usize) -> Result<(), Halt> {
     if stored["message"]["data"] != data_encoding::BASE64.encode(text.as_bytes()) {
         let ack = String::from_utf8_lossy(&ack.payload);
         return Err(Halt::Trouble(format!(
-            "The test message did not come back; the answer to it was {ack:?}. Look at the health of the stores"
+            "The test message did not come back; the answer to it was {ack:?}. Look at the \
+             health of the stores"
         )));
     }
     Ok(())

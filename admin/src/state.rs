@@ -91,7 +91,8 @@ fn of_kind<T: DeserializeOwned>(texts: &Texts, kind: &str) -> BTreeMap<String, T
         let value = serde_json::from_str(text).ok();
         if value.is_none() {
             tracing::error!(
-                "{key} of the console is of a newer version and has no effect here: update this server"
+                "{key} of the console is of a newer version and has no effect here: update \
+                 this server"
             );
         }
         Some((name, value?))

@@ -147,7 +147,8 @@ impl Store {
                 Ok(false) => {}
                 Err(why) => {
                     let detail = format!(
-                        "The change may or may not be made: {why}. Look again when the cluster is well"
+                        "The change may or may not be made: {why}. Look again when the \
+                         cluster is well"
                     );
                     return Err(Problem::new(Kind::NoQuorum, detail));
                 }
@@ -156,10 +157,12 @@ impl Store {
         if !self.registry.is_writable()
             && self.registry.revision().is_some_and(|(_, is_led)| is_led)
         {
-            let detail = "Nothing was changed: this needs level 2 of the cluster. Upgrade all servers, then see gust cluster level";
+            let detail = "Nothing was changed: this needs level 2 of the cluster. Upgrade all \
+                          servers, then see gust cluster level";
             return Err(Problem::new(Kind::Prerequisite, detail));
         }
-        let detail = "Nothing was changed: the cluster has no leader. Logins still work; bring a majority of the nodes back";
+        let detail = "Nothing was changed: the cluster has no leader. Logins still work; bring a \
+                      majority of the nodes back";
         Err(Problem::new(Kind::NoQuorum, detail).retry_after(5))
     }
 

@@ -27,7 +27,8 @@ pub fn plain_name<'a>(of: &str, name: &'a str) -> Result<&'a str, Problem> {
         return Ok(name);
     }
     Err(Problem::invalid(format!(
-        "{name:?} cannot be the name of {of}: begin with a letter or digit, then up to 63 of these, - and _"
+        "{name:?} cannot be the name of {of}: begin with a letter or digit, then up to 63 of \
+         these, - and _"
     )))
 }
 
@@ -323,7 +324,8 @@ pub async fn reveal(call: Call) -> Outcome {
     may_hold(&call)?;
     let name = &call.params[1];
     let detail = format!(
-        "The password of {name} is revoked, or was not sealed with this server's key: rotate it to get a new one"
+        "The password of {name} is revoked, or was not sealed with this server's key: rotate it \
+         to get a new one"
     );
     let password =
         unsealed(&call, &find(&call)?).ok_or_else(|| Problem::new(Kind::Prerequisite, detail))?;

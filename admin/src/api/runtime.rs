@@ -81,7 +81,8 @@ pub async fn operation(call: Call) -> Outcome {
 
 /// The cluster's token, if this is a managed node.
 fn managed(call: &Call) -> Result<&str, Problem> {
-    let detail = "This server runs from flags and a configuration file: change those. gust serve starts one that is set up here";
+    let detail = "This server runs from flags and a configuration file: change those. gust serve \
+                  starts one that is set up here";
     call.plane
         .terms
         .join_token
@@ -154,7 +155,8 @@ async fn judge(call: &Call, old: Option<&Settings>, new: &Settings) -> Result<Re
         (
             nodes.iter().any(is_small),
             "disk_smaller",
-            "A node has less room on its disk than this. Publishes are refused when the disk is full.",
+            "A node has less room on its disk than this. Publishes are refused when the \
+             disk is full.",
         ),
         (
             old.and_then(port).is_some_and(|old| Some(old) != port(new)),
@@ -164,7 +166,8 @@ async fn judge(call: &Call, old: Option<&Settings>, new: &Settings) -> Result<Re
         (
             new.websocket && is_plain,
             "websocket_plain",
-            "WebSocket has no TLS. Put a proxy before it, or give the nodes a file with websocket { tls }.",
+            "WebSocket has no TLS. Put a proxy before it, or give the nodes a file with \
+             websocket { tls }.",
         ),
     ];
     let warnings = warnings

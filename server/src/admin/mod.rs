@@ -96,7 +96,10 @@ fn listen(o: &AdminOptions) -> Result<Vec<std::net::TcpListener>, String> {
     let (host, port) = (&o.listen.host, o.listen.port);
     bind(host, port).or_else(|e| {
         if o.enabled == Some(true) {
-            return Err(format!("Can't listen to the admin port {host}:{port}: {e}. Choose another one with --admin_port"));
+            return Err(format!(
+                "Can't listen to the admin port {host}:{port}: {e}. Choose \
+                                another one with --admin_port"
+            ));
         }
         // Nobody asked for it, most likely another server of this machine has it.
         tracing::info!("No console: {host}:{port}: {e}. Choose another port with --admin_port");

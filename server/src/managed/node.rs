@@ -39,7 +39,8 @@ impl Node {
     pub fn read(file: &Path) -> Result<Option<Self>, String> {
         let failed = |e: &dyn std::fmt::Display| {
             format!(
-                "{}: {e}. Bring the file back; or remove it and start with this node's --name and, if there are others, --join and --token",
+                "{}: {e}. Bring the file back; or remove it and start with this node's --name \
+                 and, if there are others, --join and --token",
                 file.display()
             )
         };
@@ -79,7 +80,9 @@ impl Node {
             // One that has met nobody yet may have been given a wrong token.
             let is_free = self.token.is_empty() || (self.join.is_some() && self.peers.is_empty());
             if *token != self.token && !is_free {
-                return Err("this directory belongs to another cluster than --token: leave out --join and --token to go on with it, or name a new directory to join".to_owned());
+                return Err("this directory belongs to another cluster than --token: leave out \
+                            --join and --token to go on with it, or name a new directory to join"
+                    .to_owned());
             }
             (self.token, self.join) = (token.clone(), serve.join.clone());
         } else if self.token.is_empty() {
@@ -128,7 +131,9 @@ pub fn configure(serve: &Serve, o: &mut Options) -> Result<(), String> {
         || o.authorization.auth_callout.is_some()
         || o.admin.enabled == Some(false)
     {
-        return Err("gust serve needs its console and decides on logins itself: for an operator, an auth callout or no console, start gust without serve".to_owned());
+        return Err("gust serve needs its console and decides on logins itself: for an operator, \
+                    an auth callout or no console, start gust without serve"
+            .to_owned());
     }
     let data = serve.data.clone().unwrap_or_default();
     if ![&data, ""].contains(&o.jetstream.store_dir.as_str()) {
@@ -142,7 +147,8 @@ pub fn configure(serve: &Serve, o: &mut Options) -> Result<(), String> {
         && Path::new(&data).join("jetstream").exists()
     {
         return Err(format!(
-            "{data} has a store and no node.json. To run it as a managed node from now on, give its --name; if it was one of several, also --join and --token"
+            "{data} has a store and no node.json. To run it as a managed node from now on, give \
+             its --name; if it was one of several, also --join and --token"
         ));
     }
     let node = known.clone().started(serve, o)?;

@@ -130,7 +130,8 @@ pub async fn healthz(server: &Arc<Server>, o: &Options) -> Health {
         // Only a managed node has started and has no port for clients.
         let text = match server.listening.get().is_some() && !server.is_lame_duck() {
             true => {
-                "not ready for clients: enable messaging in the console; if it is enabled, the log says why this node has not joined or cannot listen"
+                "not ready for clients: enable messaging in the console; if it is enabled, the \
+                 log says why this node has not joined or cannot listen"
             }
             false => "failed to be ready for connections after 1ms: server",
         };

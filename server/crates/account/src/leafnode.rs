@@ -55,7 +55,9 @@ impl AccountSet {
                 }
                 Some(user) => self.enter(&user.account, &user.user, Some(&user.pass), login),
             }
-        } else if self.auth_required(login.kind) {
+        } else if self.auth_required(login.kind)
+            && !(self.stays_open(login.kind) && login.user.is_empty())
+        {
             return None;
         } else {
             self.enter(&gate.account, "", None, login)
