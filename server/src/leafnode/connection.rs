@@ -172,6 +172,7 @@ impl Connection {
         link.view.isolated |= options.leafnodes.isolate_leafnode_interest;
         link.border.shares_jetstream = default_domain.is_some_and(String::is_empty);
         link.border.separate(&options.jetstream.domain, &link.domain, server.is_system(&account));
+        link.border.own_probes = interest::own_probes(&server);
         let link = Arc::new(link);
         interest::join(&server, &account, &link)?;
         let (label, name) = (session.client.label(), &account.name);
@@ -327,7 +328,7 @@ fn dialed(
             permissions: info.granted()?.map(Arc::new),
             deny_out: remote.deny_exports.clone(),
             deny_in: remote.deny_imports.clone(),
-            shares_jetstream: false,
+            ..Border::default()
         },
         name: info.server_name,
         remote_account: info.remote_account,

@@ -15,7 +15,7 @@ use gust_edge::outbound::Pushed;
 use gust_edge::reason::CloseReason;
 use gust_interest::MatchResult;
 use gust_leafnode::Role;
-use gust_leafnode::border::is_service;
+use gust_leafnode::border::{is_service, is_word};
 use gust_leafnode::op::Msg;
 use gust_leafnode::plan::{self, Exits};
 use gust_wire::headers::Headers;
@@ -66,6 +66,7 @@ impl Hand<'_> {
         }
         size <= link.max_payload
             && link.border.sends(to, queue)
+            && (self.m.reply.is_empty() || (is_word(self.m.reply) && is_word(self.m.subject)))
             && (!is_service(to) || is_request(self.m, self.origin))
     }
 

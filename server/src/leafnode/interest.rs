@@ -55,11 +55,10 @@ pub fn join(server: &Server, account: &AccountState, link: &Arc<Link>) -> Result
         if link.border.dialed && (same_server || link.view.role == Role::Spoke) {
             return Err(Refusal::SplitHub(account.name.clone()));
         }
-        if same_server {
-            tracing::warn!("{} - {}", twin.client.label(), Refusal::Duplicate);
-            // Its owner writes what is queued before it closes.
-            let _ = twin.client.out.push(|out| out.extend(Refusal::Duplicate.line().bytes()));
-            twin.client.close(CloseReason::DuplicateLeafnode);
+        // Anybody can claim a name.
+        let user = twin.client.facts.lock().user.clone();
+        if same_server && user == link.client.facts.lock().user {
+            twin.dismiss(&Refusal::Duplicate, CloseReason::DuplicateLeafnode);
         }
     }
     set_standing(server, account, leafs);
@@ -91,8 +90,13 @@ pub fn refresh(server: &Server, account: &AccountState) {
     }
 }
 
+/// How the loop probes of this server begin.
+pub fn own_probes(server: &Server) -> String {
+    format!("{LOOP_PROBE}{}", String::from_utf8_lossy(server.short_id()))
+}
+
 fn count_all(server: &Server, account: &AccountState) -> Box<Leafs> {
-    let probe = format!("{LOOP_PROBE}{}", server.nuid());
+    let probe = own_probes(server) + &server.nuid();
     let mut leafs = Box::new(Leafs { probe: probe.clone(), ..Leafs::default() });
     leafs.count(probe.as_bytes(), b"", Source::Here, 1);
     let list = account.interest.read();
@@ -164,8 +168,15 @@ fn admits(
     link: &Link,
     one: &Announced<'_>,
 ) -> Result<bool, Refusal> {
-    let is_ours = |leafs: &Leafs| leafs.probe.as_bytes() == one.subject;
-    if account.leafs.lock().as_deref().is_some_and(is_ours) {
+    // A probe that has come another way too shows a loop. It ends who closes that, and not the
+    // probe's owner, who may have no part in it.
+    let returns = |leafs: &Leafs| {
+        leafs.probe.as_bytes() == one.subject
+            || (link.view.role == Role::Hub && leafs.told.shows(&link.view, one.subject))
+    };
+    if one.subject.starts_with(LOOP_PROBE.as_bytes())
+        && account.leafs.lock().as_deref().is_some_and(returns)
+    {
         return Err(Refusal::Loop(account.name.clone()));
     }
     match link.border.hears(one.subject, one.queue) {

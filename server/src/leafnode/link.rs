@@ -10,6 +10,7 @@ use gust_edge::reason::CloseReason;
 use gust_interest::Announced;
 use gust_leafnode::Role;
 use gust_leafnode::border::Border;
+use gust_leafnode::hello::Refusal;
 use gust_leafnode::op::put_interest;
 use gust_leafnode::told::{Source, Told, View};
 use std::sync::Arc;
@@ -39,6 +40,14 @@ pub struct Link {
 }
 
 impl Link {
+    /// Ends it from any thread, and tells the log and the other side why.
+    pub fn dismiss(&self, refusal: &Refusal, reason: CloseReason) {
+        tracing::error!("{} - {refusal}", self.client.label());
+        // Its owner writes what is queued before it closes.
+        let _ = self.client.out.push(|out| out.extend(refusal.line().bytes()));
+        self.client.close(reason);
+    }
+
     /// Tells the other side of interest, if it may know; from any thread.
     pub fn announce(&self, one: &Announced<'_>) {
         if !self.border.announces(one.subject, one.queue) {
@@ -111,6 +120,17 @@ pub struct Leafs {
 }
 
 impl Leafs {
+    /// Another server has interest in `subject` from its leaf `origin`. If that is the probe of
+    /// `account`, the leaf is joined with both servers, and its connections here end.
+    pub fn look_for_loop(&self, account: &str, subject: &[u8], origin: &[u8]) {
+        if subject != self.probe.as_bytes() {
+            return;
+        }
+        for link in self.told.listeners().filter(|link| link.view.origin.as_bytes() == origin) {
+            link.dismiss(&Refusal::Loop(account.to_owned()), CloseReason::ProtocolViolation);
+        }
+    }
+
     /// Counts interest that came or went, and tells those to whom that is news.
     pub fn count(&mut self, subject: &[u8], queue: &[u8], source: Source<'_>, by: i64) {
         self.told.count((subject, queue), source, by, |link, one| link.announce(one));

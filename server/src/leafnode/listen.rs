@@ -33,7 +33,11 @@ use tokio::time::timeout;
 
 /// Connections that have not said CONNECT.
 #[derive(Default)]
-struct Strangers(AtomicI64);
+struct Strangers {
+    waiting: AtomicI64,
+    /// Anybody can be refused at any rate: the log is told seldom.
+    refused: parking_lot::Mutex<Seldom>,
+}
 
 /// Listens for leafs, if the configuration says where.
 pub fn bind(options: &Options) -> Result<Vec<std::net::TcpListener>, String> {
@@ -93,7 +97,7 @@ pub fn upgraded(
 
 async fn open(mut opening: Opening) {
     let server = opening.shard.server.clone();
-    let Strangers(strangers) = server.extensions.get();
+    let strangers = &server.extensions.get::<Strangers>().waiting;
     let has_room = strangers.fetch_add(1, Relaxed) < server.options.load().limits.max_connections;
     let nonce = data_encoding::BASE64URL_NOPAD.encode(&clock::secret::<11>());
     let time = duration(server.auth_timeout(opening.client.kind()));
@@ -114,7 +118,11 @@ async fn refuse(opening: Opening, failed: &Failed) {
         // Port scans and load balancers do that.
         return tracing::debug!("{label} - Leafnode connection closed before CONNECT");
     }
-    tracing::error!("{label} - Leafnode connection refused: {failed}");
+    let told = opening.shard.server.extensions.get::<Strangers>().refused.lock().happened();
+    match told {
+        Some(n) => tracing::error!("{label} - Leafnode connection refused: {failed}{}", times(n)),
+        None => tracing::debug!("{label} - Leafnode connection refused: {failed}"),
+    }
     let _ = out.push(|out| match failed {
         Failed::Refused(refusal) => out.extend_from_slice(refusal.line().as_bytes()),
         Failed::Late(..) => ErrText::AuthenticationTimeout.put_line(out),

@@ -70,6 +70,9 @@ impl Incoming {
         session.client.count_in(1, size as u64);
         match self.link.border.takes(msg.to, queues) {
             Verdict::Take => {}
+            Verdict::Drop
+                if msg.to.starts_with(ANSWER)
+                    && session.client.take_grant(msg.to, clock::now()) => {}
             Verdict::Drop => return Ok(()),
             Verdict::Violation if session.client.take_grant(msg.to, clock::now()) => {}
             Verdict::Violation => {

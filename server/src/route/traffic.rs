@@ -69,6 +69,9 @@ impl Incoming {
             } else if let Some(sub) = self.leafs.get(&key) {
                 self.account.reweigh(sub, one.weight);
             } else if let Some(way) = to.way() {
+                if let Some(leafs) = &*self.account.leafs.lock() {
+                    leafs.look_for_loop(&self.account.name, one.subject, origin);
+                }
                 let exit = Exit::Peer(way.clone(), String::from_utf8_lossy(origin).into());
                 let target = Target::Leaf(LeafInterest::new(exit, one.weight));
                 let sub = Subscription::new(one.subject, server.next_sub_id(), target);

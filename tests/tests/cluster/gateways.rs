@@ -267,3 +267,16 @@ fn the_sample_joins_its_counterpart() {
     let other = sample.replacen("name: east", "name: west", 2).replacen(&east, &west, 1);
     joined([&server(&[], &sample), &server(&[], &other)], 1);
 }
+
+#[test]
+fn a_leaf_of_two_joined_clusters_is_a_loop() {
+    let ports = free_ports(2);
+    let common = "system_account: SYS, accounts { SYS {} }";
+    let hub = |n: usize| format!("{common}\nleafnodes {{ listen: \"127.0.0.1:{}\" }}", ports[n]);
+    let east = single("east", "", &hub(0));
+    let west = single("west", &to(&east), &hub(1));
+    let remotes = [0, 1].map(|n| format!("{{ url: \"nats://127.0.0.1:{}\" }}", ports[n]));
+    let _leaf = server(&[], &format!("leafnodes {{ remotes: [{}] }}", remotes.join(",")));
+    let logs = || east.log() + &west.log();
+    until(logs, || logs().contains("loop detected"));
+}

@@ -5,6 +5,7 @@
 use crate::LOOP_PROBE;
 use crate::op::ACK;
 use gust_account::Permissions;
+use gust_config::options::permissions::SubjectPermission;
 use gust_subject::{has_wildcards, matches, overlaps, subset};
 use std::sync::Arc;
 
@@ -12,7 +13,7 @@ use std::sync::Arc;
 const JETSTREAM: [&[u8]; 3] = [b"$JS.API.", b"$KV.", b"$OBJ."];
 /// Where the servers of a nats-server cluster speak of their streams, in the system account.
 const REPLICATION: [&str; 2] = ["$JSC.>", "$NRG.>"];
-/// Where the answers go to requests that crossed accounts. Only who was asked knows the rest.
+/// Where the answers go to requests that crossed accounts.
 pub const ANSWER: &[u8] = b"_R_.";
 /// Longer subjects do not cross: the other side would end the connection, and again each time.
 const MAX_SUBJECT: usize = 16 << 10;
@@ -34,6 +35,9 @@ pub struct Border {
     pub deny_in: Vec<String>,
     /// The account uses the other side's JetStream as if it were here.
     pub shares_jetstream: bool,
+    /// How this server's loop probes begin. A restricted leaf is told no others: with that of
+    /// another leaf it could keep that one out.
+    pub own_probes: String,
 }
 
 /// What becomes of something that the other side sent.
@@ -66,7 +70,7 @@ impl Border {
     /// Whether a message may be sent, for a member of `queue` if that is not empty.
     #[inline]
     pub fn sends(&self, subject: &[u8], queue: &[u8]) -> bool {
-        subject.len() <= MAX_SUBJECT
+        is_word(subject)
             && !self.denies(&self.deny_out, subject)
             && self.permits(self.dialed, subject, queue)
     }
@@ -77,9 +81,12 @@ impl Border {
         let permits = |queue: &[u8]| self.permits(!self.dialed, subject, queue);
         if self.denies(&self.deny_in, subject) {
             Verdict::Drop
-        } else if permits(b"") || subject.starts_with(ANSWER) || queues.any(permits) {
+        } else if permits(b"")
+            || queues.any(permits)
+            || (self.dialed && subject.starts_with(ANSWER))
+        {
             Verdict::Take
-        } else if self.dialed || subject.starts_with(ACK) || subject.starts_with(MQTT) {
+        } else if self.dialed || [ACK, ANSWER, MQTT].iter().any(|own| subject.starts_with(own)) {
             // nats-server sends these whatever the permissions say.
             Verdict::Drop
         } else {
@@ -89,8 +96,12 @@ impl Border {
 
     /// Whether the other side is told of interest: only if it could send something for it.
     pub fn announces(&self, subject: &[u8], queue: &[u8]) -> bool {
-        if subject.len() + queue.len() > MAX_SUBJECT {
+        if !is_word(subject) || !is_word(queue) {
             return false;
+        }
+        if subject.starts_with(LOOP_PROBE.as_bytes()) && !self.dialed && self.permissions.is_some()
+        {
+            return subject.starts_with(self.own_probes.as_bytes());
         }
         if is_infrastructure(subject) {
             return true;
@@ -102,11 +113,9 @@ impl Border {
         if !has_wildcards(subject) {
             return self.permits(!self.dialed, subject, queue);
         }
-        let written = self.permissions.as_deref().map(Permissions::source);
-        let side =
-            written.and_then(|p| if self.dialed { &p.subscribe } else { &p.publish }.as_ref());
+        let (side, topic) = (self.side(!self.dialed), mqtt_topic(subject).unwrap_or(subject));
         let meets =
-            |allow: &String| allow.split(' ').take(1).any(|a| overlaps(subject, a.as_bytes()));
+            |allow: &String| allow.split(' ').take(1).any(|a| overlaps(topic, a.as_bytes()));
         side.is_none_or(|side| {
             side.allow.as_ref().is_none_or(|allow| allow.is_empty() || allow.iter().any(meets))
                 && !side.deny.iter().any(covers)
@@ -131,13 +140,25 @@ impl Border {
     #[inline]
     fn permits(&self, from_user: bool, subject: &[u8], queue: &[u8]) -> bool {
         self.permissions.as_ref().is_none_or(|p| {
-            if from_user { p.can_publish(subject) } else { p.can_subscribe(subject, queue) }
+            let may = |subject: &[u8]| {
+                if from_user { p.can_publish(subject) } else { p.can_subscribe(subject, queue) }
+            };
+            let Some(topic) = mqtt_topic(subject) else { return may(subject) };
+            may(topic) && !self.side(from_user).is_some_and(|side| self.denies(&side.deny, subject))
         })
+    }
+
+    fn side(&self, from_user: bool) -> Option<&SubjectPermission> {
+        let written = self.permissions.as_ref()?.source();
+        if from_user { written.publish.as_ref() } else { written.subscribe.as_ref() }
     }
 
     #[inline]
     fn denies(&self, list: &[String], subject: &[u8]) -> bool {
-        self.is_jetstream(subject) || list.iter().any(|deny| matches(subject, deny.as_bytes()))
+        let is_listed = |subject: &[u8]| list.iter().any(|deny| matches(subject, deny.as_bytes()));
+        self.is_jetstream(subject)
+            || is_listed(subject)
+            || mqtt_topic(subject).is_some_and(is_listed)
     }
 
     #[inline]
@@ -146,6 +167,21 @@ impl Border {
             && !self.shares_jetstream
             && JETSTREAM.iter().any(|space| subject.starts_with(space))
     }
+}
+
+/// Whether a subject or queue can stand in a line. Clients may have a carriage return in them,
+/// where the other side would see two words.
+#[inline]
+pub fn is_word(name: &[u8]) -> bool {
+    name.len() <= MAX_SUBJECT && !name.contains(&b'\r')
+}
+
+/// The subject of an MQTT message, if this is its copy for a stream: that crosses where the
+/// message may.
+#[inline]
+fn mqtt_topic(subject: &[u8]) -> Option<&[u8]> {
+    let kept = subject.strip_prefix(MQTT)?;
+    kept.strip_prefix(b"msgs.").or_else(|| kept.strip_prefix(b"rmsgs."))
 }
 
 /// Interest that the servers need whatever a user may do.

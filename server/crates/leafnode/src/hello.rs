@@ -18,6 +18,10 @@ pub const PROTOCOL: i64 = 3;
 /// Most bytes of the name of a server or cluster, which goes with each message over routes.
 pub const MAX_NAME: usize = 1024;
 
+/// Most entries of `deny_pub` that count: each message is compared with them. The leaf drops what
+/// the others are for.
+const MAX_DENIED: usize = 64;
+
 /// The document of INFO.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -319,11 +323,12 @@ impl Info {
 impl Connect {
     /// Reads the JSON.
     pub fn read(json: &[u8]) -> Result<Connect, Refusal> {
-        let connect: Connect = document("CONNECT", json)?;
+        let mut connect: Connect = document("CONNECT", json)?;
         if !connect.lang.is_empty() || !connect.gateway.is_empty() {
             return Err(Refusal::NoLeafnode);
         }
         check_names(&[&connect.server_id, &connect.name, &connect.cluster, &connect.domain])?;
+        connect.deny_pub.truncate(MAX_DENIED);
         Ok(connect)
     }
 

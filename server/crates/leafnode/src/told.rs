@@ -101,6 +101,12 @@ impl<L> Told<L> {
         self.listeners.push((view, listener));
     }
 
+    /// Whether there is plain interest in exactly `subject` that `view` sees.
+    pub fn shows(&self, view: &View, subject: &[u8]) -> bool {
+        let key: Vec<u8> = [subject, b" "].concat();
+        self.counts.get(&key[..]).is_some_and(|counts| counts.seen(view, subject) > 0)
+    }
+
     /// Removes listeners.
     pub fn leave(&mut self, is_gone: impl Fn(&L) -> bool) {
         self.listeners.retain(|(_, listener)| !is_gone(listener));

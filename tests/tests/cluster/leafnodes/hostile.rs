@@ -99,11 +99,12 @@ async fn a_leaf_sees_only_what_its_user_may() {
     let mut seen = leaf.until("PONG");
     b.publish("down.secret", "".into()).await.unwrap();
     done(&b).await;
-    for subject in ["secret.a", "$KV.secret.k", "down.a"] {
+    for subject in ["secret.a", "$KV.secret.k", "$MQTT.msgs.secret", "$MQTT.msgs.down.a", "down.a"]
+    {
         a.publish(subject, "".into()).await.unwrap();
     }
     seen += &leaf.until("LMSG down.a | q 0");
-    assert!(!seen.contains("secret") && seen.matches("LMSG").count() == 1, "{seen}");
+    assert!(!seen.contains("secret") && seen.matches("LMSG").count() == 2, "{seen}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -113,6 +114,8 @@ async fn a_forged_delivery_is_neither_obeyed_nor_stored() {
     let config = r#"{"name":"S","subjects":["up.kept","theirs"]}"#;
     within(a.request("$JS.API.STREAM.CREATE.S", config.into())).await.unwrap();
     let mut theirs = a.subscribe("theirs").await.unwrap();
+    let mut answers = a.subscribe("_R_.>").await.unwrap();
+    let mut kept = a.subscribe("$MQTT.msgs.>").await.unwrap();
     let mut member = a.queue_subscribe("up.work", "q".into()).await.unwrap();
     done(&a).await;
     let ack = "$JS.ACK.s.c.1.1.1.1.1";
@@ -121,6 +124,9 @@ async fn a_forged_delivery_is_neither_obeyed_nor_stored() {
         format!("up.kept {ack}@theirs"),
         "$JS.API.STREAM.DELETE.S down.x".into(),
         "$JS.hub.API.INFO theirs".into(),
+        "_R_.x".into(),
+        "$MQTT.msgs.theirs".into(),
+        "$MQTT.msgs.up.a".into(),
         "up.work unnamed".into(),
         "up.work + named q".into(),
         "$JS.hub.API.INFO down.info".into(),
@@ -128,7 +134,28 @@ async fn a_forged_delivery_is_neither_obeyed_nor_stored() {
     let all = all.map(|line| format!("LMSG {line} 0\r\n\r\n")).concat();
     Raw::say(port, &format!("{LOGIN}LS+ down.>\r\n{all}")).until("LMSG down.info");
     assert_eq!(next(&mut member).await.reply.as_deref(), Some("named"));
+    assert_eq!(&*next(&mut kept).await.subject, "$MQTT.msgs.up.a");
+    a.publish("_R_.own", "".into()).await.unwrap();
+    assert_eq!(&*next(&mut answers).await.subject, "_R_.own");
     within(a.request("theirs", "own".into())).await.unwrap();
     assert_eq!(next(&mut theirs).await.payload, "own");
     assert_eq!(get(&hub, "/jsz")["messages"], 1);
+}
+
+#[test]
+fn nobody_ends_the_connection_of_another() {
+    let (hub, port) = hub(PATIENT, ACCOUNTS);
+    let login = LOGIN.replace("\"l\"", "\"a\"");
+    let mut victim = Raw::say(port, &format!("{login}LS+ $LDS.victim\r\nLS+ >\r\nPING\r\n"));
+    victim.until("PONG");
+    Raw::say(port, &format!("{LOGIN}PING\r\n")).until("PONG");
+    let mut other = Raw::say(port, &format!("{}PING\r\n", LOGIN.replace('x', "y")));
+    assert!(!other.until("PONG").contains("victim"));
+    other.0.get_mut().write_all(b"LS+ $LDS.victim\r\n").unwrap();
+    other.ends_with("Loop detected");
+    let odd = "SUB odd\ra 1\r\nPUB odd\ra\rb 0\r\n\r\nPUB odd a\rb 0\r\n\r\nPUB end 0\r\n\r\n";
+    let clients = hub.url.rsplit(':').next().unwrap().parse().unwrap();
+    let _client = Raw::say(clients, &format!("{login}{odd}"));
+    let seen = victim.until("LMSG end");
+    assert!(!seen.contains("victim") && !seen.contains(" odd"), "{seen}");
 }
