@@ -12,7 +12,7 @@
 use super::api::refuse;
 use super::shell::{self, Io, Member};
 use crate::account::AccountState;
-use crate::deliver::{Delivered, Message, Origin, OwnedMessage, Receiver};
+use crate::deliver::{Delivered, Hand, Message, Origin, OwnedMessage, Receiver};
 use crate::route::link::Way;
 use crate::route::traffic;
 use crate::server::Server;
@@ -21,8 +21,10 @@ use crate::shard::mailbox::Mail;
 use crate::subscription::{Subscription, Target};
 use bytes::Bytes;
 use gust_cluster::forward::{Call, Forward, GATES};
+use gust_cluster::plan::Receivers;
 use gust_node::call::NO_RESPONDERS;
 use gust_node::engine::Input;
+use gust_node::subjects::DIRECT_GROUP;
 use gust_node::{StreamCall, StreamMail, io};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
@@ -32,11 +34,19 @@ use std::time::Duration;
 /// Longer than a hand-over that fails at each step.
 const PATIENCE: Duration = Duration::from_secs(8);
 
+/// Most groups in [`Opened`]. Full: it begins anew, for only the last seconds matter.
+const MAX_OPENED: usize = 1 << 16;
+
 type Subjects = Vec<(Box<[u8]>, StreamCall)>;
 
 /// The gates that are closed, by group.
 #[derive(Default)]
 struct Gates(Mutex<HashMap<u64, Closed>>);
+
+/// The latest terms in which gates were opened, by group. A server that was slow may hear that
+/// before it is asked to close one: they come from different servers.
+#[derive(Default)]
+struct Opened(Mutex<HashMap<u64, u64>>);
 
 struct Closed {
     /// The term whose leader asked for it.
@@ -208,26 +218,24 @@ impl Shard {
                     [f.subject, f.reply, f.headers, f.payload].map(Bytes::copy_from_slice);
                 let mail =
                     StreamMail { group, call, subject, reply, headers, payload, telling: None };
-                match mail.call {
-                    // There is no end to these, so they count in the backlog.
-                    StreamCall::Direct if !self.server.backlog.admits(account, &mail.call) => {
-                        self.turn_away(account, &mail);
-                    }
-                    StreamCall::Direct => {
-                        self.mail(shell::shard_of(&self.server, group), Mail::Stream(mail))
-                    }
-                    _ => self.visit_in_order(group, |m, io| m.take_forwarded(io, mail)),
-                }
+                self.visit_in_order(group, |m, io| m.take_forwarded(io, mail));
             }
         }
         Some(())
     }
 
-    /// Has the server `to` answer a direct get or, without a way there, the replica here.
-    pub(super) fn forward_get(&self, account: &Arc<AccountState>, to: u64, mail: StreamMail) {
-        if let Some(mail) = pass(&self.server, self.way_to(account, to).as_ref(), mail) {
-            self.visit_in_order(mail.group, |m, io| m.read_here(io, mail));
-        }
+    /// Has the server `to` answer a direct get, as the member of a queue group that it is.
+    pub(super) fn forward_get(&self, account: &Arc<AccountState>, to: u64, mail: &StreamMail) {
+        let peer = self.server.jetstream.get().and_then(|js| js.cluster.as_ref()?.peer(to));
+        let way = peer.and_then(|peer| traffic::way(&self.server, &peer, account));
+        let Some(way) = way.filter(|way| way.is_open()) else {
+            return self.turn_away(account, mail);
+        };
+        let m = Message::request(&mail.subject, &mail.reply, &mail.headers, &mail.payload);
+        let to = Arc::new(Subscription::to_server(0, way));
+        let (origin, sum) = (Origin::Server, Delivered::default());
+        let mut hand = Hand { shard: self, account, m: &m, origin, plain: &[], sum };
+        hand.there(&to, false, [DIRECT_GROUP.as_bytes()].into_iter());
     }
 
     fn way_to(&self, account: &Arc<AccountState>, server: u64) -> Option<Leader> {
@@ -268,6 +276,9 @@ impl Shard {
             Closed { term, subs: subjects.into_iter().map(subscribe).collect(), gate }
         };
         let mut gates = server.extensions.get::<Gates>().0.lock();
+        if server.extensions.get::<Opened>().0.lock().get(&group).is_some_and(|at| *at > term) {
+            return;
+        }
         let closed = gates.entry(group).or_insert_with(close);
         closed.term = closed.term.max(term);
         drop(gates);
@@ -300,6 +311,12 @@ impl Shard {
     ) {
         // Locked to the end: a message must not find the next gate beside this one.
         let mut gates = self.server.extensions.get::<Gates>().0.lock();
+        let mut opened = self.server.extensions.get::<Opened>().0.lock();
+        if opened.len() >= MAX_OPENED {
+            opened.clear();
+        }
+        opened.entry(group).and_modify(|at| *at = term.max(*at)).or_insert(term);
+        drop(opened);
         let Some(closed) = gates.get(&group).filter(|closed| closed.term < term) else { return };
         let mut gate = closed.gate.lock();
         let mut left = Vec::new();

@@ -11,6 +11,7 @@ use crate::server::Server;
 use crate::shard::Shard;
 use crate::shard::mailbox::Mail;
 use crate::subscription::Target;
+use gust_cluster::forward::GATES;
 use gust_jetstream::config::taker::Taker;
 use gust_jetstream::effect::{Effect, Interest};
 use gust_jetstream::registry::{AssetChange, count_of, server_of};
@@ -409,6 +410,11 @@ impl Shard {
         let server = &self.server;
         match output {
             Output::Raft { to, group, message } => self.with_cluster(|c| {
+                if message.msg_type() == MessageType::MsgReadIndex
+                    && c.peer(server_of(to)).is_some_and(|peer| !peer.has_feature(GATES))
+                {
+                    return visit(server, group, |member, io| member.leave_reads_to_leader(io));
+                }
                 // Who is offered a copy gets nothing else until it is said that this failed,
                 // and entries behind those that were dropped would be sent in vain.
                 if !c.send(self, server_of(to), group, &message)
@@ -427,7 +433,7 @@ impl Shard {
                 self.tell_gates(&account, group, term, gate)
             }
             Output::Forward { account, to, mail } => {
-                self.forward_get(&account, server_of(to), *mail)
+                self.forward_get(&account, server_of(to), &mail)
             }
             Output::Propose { to, data } => self.with_cluster(|c| c.propose(to, &data)),
             Output::Leads { group, replica } => {

@@ -134,8 +134,7 @@ pub enum Output<A> {
         /// What they are to do.
         gate: Gate,
     },
-    /// A direct get for the leader; without a way there, for
-    /// [`Member::read_here`].
+    /// A direct get for the leader; without a way there it is answered with 503.
     Forward {
         /// Account it is in.
         account: Arc<A>,

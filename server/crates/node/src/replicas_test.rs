@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 const GROUP: u64 = 16;
 
-struct Clock(Nanos);
+/// The time, and whether the server that looks has no room.
+struct Clock(Nanos, bool);
 
 impl Around<Nobody> for Clock {
     fn now(&self) -> Nanos {
@@ -31,7 +32,7 @@ impl Around<Nobody> for Clock {
         Arc::new(Nobody)
     }
     fn facts(&self, _: &Nobody, _: bool) -> Facts {
-        Facts::default()
+        Facts { server_full: self.1, ..Facts::default() }
     }
     fn is_taken(&self, _: &[u8], _: &Taker) -> bool {
         false
@@ -56,6 +57,8 @@ fn empty(id: u64) -> Member<Nobody> {
 struct Three {
     engines: [Engine<Nobody>; 3],
     clock: Clock,
+    /// Servers without room.
+    full: Vec<u64>,
     /// Which messages get lost.
     loses: fn(&Message) -> bool,
     /// Messages between them so far.
@@ -72,9 +75,17 @@ impl Three {
     /// Server 1 leads.
     fn new() -> Self {
         let (engines, answers, renewed) = <_>::default();
-        let clock = Clock(1_000_000_000);
-        let mut three =
-            Three { engines, clock, loses: |_| false, said: 0, answers, opened: 0, renewed };
+        let clock = Clock(1_000_000_000, false);
+        let mut three = Three {
+            engines,
+            clock,
+            loses: |_| false,
+            full: Vec::new(),
+            said: 0,
+            answers,
+            opened: 0,
+            renewed,
+        };
         for id in 1..=3 {
             three.input(id, Input::Add(Box::new(empty(id))));
         }
@@ -95,6 +106,7 @@ impl Three {
         let mut open = VecDeque::from([(id, input)]);
         while let Some((id, input)) = open.pop_front() {
             let (engine, mut out) = (&mut self.engines[id as usize - 1], Outputs::default());
+            self.clock.1 = self.full.contains(&id);
             let io = &mut Io { around: &self.clock, out: &mut out };
             engine.input(io, input);
             while matches!(engine.turn(io), Next::Now | Next::Again) {}
@@ -350,4 +362,27 @@ fn who_may_have_forgotten_waits_a_minute_for_who_has_it_and_then_that_one_follow
     three.loses = |_| false;
     three.tick(130);
     assert_eq!(three.renewed, [1]);
+}
+
+#[test]
+fn a_get_outlasts_a_leader_that_has_frozen() {
+    let mut three = Three::new();
+    three.publish(1, "a");
+    three.loses = |m| m.from == 1 || m.to == 1;
+    three.call(3, StreamCall::Direct, LAST);
+    three.tick(20);
+    [3, 2].into_iter().for_each(|id| three.input(id, Input::Left(1)));
+    three.tick(3);
+    three.expect(3, "Nats-Sequence: 1");
+}
+
+#[test]
+fn a_leader_without_room_hands_over_only_to_who_has_some() {
+    let mut three = Three::new();
+    (three.full, three.opened) = (vec![1, 2, 3], 0);
+    three.tick(300);
+    assert_eq!(three.opened, 0);
+    three.full.pop();
+    three.tick(50);
+    assert_eq!(three.leaders(), [3]);
 }

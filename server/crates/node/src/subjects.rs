@@ -9,7 +9,7 @@ use hashbrown::HashMap;
 use std::sync::Arc;
 
 /// Queue group of direct gets: mirrors with `mirror_direct` join their origin's.
-const DIRECT_GROUP: &str = "_sys_";
+pub const DIRECT_GROUP: &str = "_sys_";
 
 /// Subject and queue group with what a message there means.
 pub type Wanted = HashMap<(Box<[u8]>, Box<[u8]>), StreamCall>;

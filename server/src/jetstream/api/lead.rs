@@ -66,7 +66,8 @@ impl Request {
     ) -> Answer {
         let begun = Instant::now();
         while leads() {
-            if begun.elapsed() >= PATIENCE {
+            // A hand-over may wait for a server that has just frozen.
+            if begun.elapsed() >= 2 * PATIENCE {
                 return Err(error::cluster_no_peers("no replacement peer connected"));
             }
             hand_over().await?;

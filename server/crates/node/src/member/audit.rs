@@ -43,7 +43,7 @@ pub(super) struct Audit {
     pub mark: (u64, u64),
     /// What followers said in this leadership.
     reports: Vec<Report>,
-    /// Tenths of a second that the others could not go on without this leader.
+    /// Tenths of a second without a follower that could lead and knows of no damage.
     needed: u32,
     /// No replica is made anew before.
     pause: Nanos,
@@ -64,6 +64,8 @@ struct Report {
     member: u64,
     is_scrubbed: bool,
     is_damaged: bool,
+    /// Its server refuses publishes for lack of room.
+    is_full: bool,
     /// When both were at the same entry last: its digest XOR the leader's.
     difference: Option<u64>,
 }
@@ -134,7 +136,7 @@ impl<A: Account> Member<A> {
         [mark, (self.stream.applied().0, self.stream.digest())]
     }
 
-    /// Tells the leader: `scrubbed u8 · damaged u8 · 2 × (index u64 · digest u64)`.
+    /// Tells the leader: `scrubbed u8 · damaged u8 · 2 × (index u64 · digest u64) · full u8`.
     pub(super) fn report(&self, io: &mut Io<'_, A>, leader: u64) {
         let is_scrubbed = self.peers.as_ref().is_some_and(|p| p.audit.scrub.ended.is_some());
         let mut context =
@@ -142,6 +144,7 @@ impl<A: Account> Member<A> {
         context.extend(
             self.digests().into_iter().flat_map(<[u64; 2]>::from).flat_map(u64::to_le_bytes),
         );
+        context.push(io.around.facts(&self.account, self.memory).server_full.into());
         self.say(io, leader, REPORT, Message { context: context.into(), ..Message::default() });
     }
 
@@ -154,7 +157,7 @@ impl<A: Account> Member<A> {
             return self.retire(io, String::from_utf8_lossy(&message.context).into_owned());
         }
         let (member, mut b) = (message.from, message.context);
-        if !self.leading || b.len() < 34 || !self.others().any(|id| id == member) {
+        if !self.leading || b.len() < 35 || !self.others().any(|id| id == member) {
             return;
         }
         let own = self.digests();
@@ -168,7 +171,8 @@ impl<A: Account> Member<A> {
             }
         }
         audit.reports.retain(|r| r.member != member);
-        audit.reports.push(Report { member, is_scrubbed, is_damaged, difference });
+        let is_full = b.get_u8() != 0;
+        audit.reports.push(Report { member, is_scrubbed, is_damaged, is_full, difference });
     }
 
     /// Whether the group goes on if `member` is gone at once.
@@ -182,34 +186,42 @@ impl<A: Account> Member<A> {
     /// A tenth of a second has passed: a leader acts on what was found.
     pub(super) fn act_on_findings(&mut self, io: &mut Io<'_, A>) {
         let Some(peers) = self.peers.as_mut().filter(|_| self.leading) else { return };
-        peers.audit.reports.retain(|r| self.group.matched(r.member).is_some());
+        peers
+            .audit
+            .reports
+            .retain(|r| self.group.matched(r.member).is_some() && peers.servers.is_up(r.member));
         let (has_findings, pause) = (peers.audit.has_findings(), peers.audit.pause);
         let is_settled = || self.placement.as_ref().is_none_or(|p| p.is_met(self.group.members()));
         let is_due = has_findings && io.around.now() >= pause && is_settled();
-        if self.note_damage(io) && is_due {
+        if self.note_damage() && is_due {
             self.repair(io);
         }
     }
 
-    /// What cannot be read here others may have whole: if they can go on without this replica it
-    /// stops, so that one of them leads, and is made anew. Whether all can be read.
-    fn note_damage(&mut self, io: &mut Io<'_, A>) -> bool {
-        let can = self.can_spare(self.group.node());
+    /// Followers that could lead now and know of no damage.
+    fn whole_followers(&self) -> impl Iterator<Item = &Report> {
+        let all = self.peers.iter().flat_map(|peers| &peers.audit.reports);
+        all.filter(|r| !r.is_damaged && self.group.can_succeed(r.member))
+    }
+
+    /// One of them that could take publishes.
+    pub(super) fn follower_with_room(&self) -> Option<u64> {
+        self.whole_followers().find(|r| !r.is_full).map(|r| r.member)
+    }
+
+    /// What cannot be read here others may have whole: one of them is to lead. It retires this
+    /// replica once it knows that it lacks nothing itself. Whether all can be read.
+    fn note_damage(&mut self) -> bool {
+        let whole = self.whole_followers().max_by_key(|r| r.is_scrubbed).map(|r| r.member);
         let Some(audit) = self.peers.as_mut().map(|p| &mut p.audit) else { return true };
-        // Where all have the same damage, they would make each other anew for ever.
-        let can = can && !audit.reports.iter().any(|r| r.is_damaged);
-        audit.needed = if can { 0 } else { audit.needed.saturating_add(1) };
-        // Those of a new leader follow in a moment.
+        audit.needed = if whole.is_some() { 0 } else { audit.needed.saturating_add(1) };
+        // Those of a new leader report in a moment.
         self.stream.wait_at_damage(self.group.members().voters.len() > 1 && audit.needed < NEEDED);
-        let Some(seq) = self.stream.store().unreadable().first().copied() else { return true };
-        let has_heard = self.group.is_quorum(|id| audit.of(id).is_some());
-        if can && has_heard && io.around.now() >= audit.pause {
-            self.retire(io, format!("message {seq} is damaged on disk here"));
-        } else if let Some(whole) = audit.reports.iter().find(|r| r.is_scrubbed && !r.is_damaged) {
-            let to = whole.member;
+        let is_whole = self.stream.store().unreadable().is_empty();
+        if let Some(to) = whole.filter(|_| !is_whole) {
             self.hand_over_to(to);
         }
-        false
+        is_whole
     }
 
     /// Has a follower made anew that is damaged or has drifted; if it is this replica that has,
@@ -225,9 +237,9 @@ impl<A: Account> Member<A> {
         };
         let may_act = |id| audit.drifted.get(&server_of(id)).is_none_or(|at| now >= at + DAY);
         let has_drifted = |r: &Report| r.difference > Some(0) && is_right(me) && may_act(r.member);
-        if let Some(r) = audit.reports.iter().find(|r| r.difference > Some(0) && is_right(r.member))
-        {
-            return self.hand_over_to(r.member);
+        let right = self.whole_followers().find(|r| r.difference > Some(0) && is_right(r.member));
+        if let Some(to) = right.map(|r| r.member) {
+            return self.hand_over_to(to);
         }
         // What is given up there must be known to be whole here.
         let mut spare = audit

@@ -122,6 +122,23 @@ impl<A: Account> Member<A> {
         }
     }
 
+    /// A server has gone, which may be the one whose gate is waited for.
+    pub(super) fn hasten_fence(&mut self) {
+        let hand_over = self.peers.as_mut().and_then(|p| p.hand_over.as_mut());
+        if let Some(h) = hand_over.filter(|h| matches!(h.step, Step::Fencing(_))) {
+            h.waited = h.waited.max(PATIENCE - TRANSFER / 2);
+        }
+    }
+
+    /// The stream is deleted: nobody will lead it next, and another one may get its subjects.
+    pub(super) fn abandon_gates(&self, io: &mut Io<'_, A>) {
+        if self.step().is_some() && self.group.is_leader() {
+            let (account, group, term) =
+                (self.account.clone(), self.group.id(), self.group.term() + 1);
+            io.out.push(Output::Gate { account, group, term, gate: Gate::Open });
+        }
+    }
+
     /// Takes the next step if it is due. Whether it did: then another turn is to follow.
     pub(super) fn pursue_hand_over(&mut self, io: &mut Io<'_, A>) -> bool {
         let hand_over = self.peers.as_ref().and_then(|p| p.hand_over.as_ref());

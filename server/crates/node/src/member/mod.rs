@@ -472,6 +472,7 @@ impl<A: Account> Member<A> {
     /// Stops because it was deleted: whoever waits is told.
     pub(crate) fn delete(&mut self, io: &mut Io<'_, A>) {
         self.with_cx(io, |stream, cx| stream.stop(Stop::Deleted, cx));
+        self.abandon_gates(io);
         self.finish_calls(io);
     }
 

@@ -81,7 +81,7 @@ impl<A: Account> Member<A> {
     }
 
     /// Answers a direct get from what is applied here, once that has the sequence it asks for.
-    pub fn read_here(&mut self, io: &mut Io<'_, A>, m: StreamMail) {
+    pub(super) fn read_here(&mut self, io: &mut Io<'_, A>, m: StreamMail) {
         let Some(m) = self.refuse(io, m) else { return };
         let seq = min_last_seq(&m.headers, &m.payload);
         if seq == 0 || seq <= self.stream.state().last_seq {
@@ -124,11 +124,16 @@ impl<A: Account> Member<A> {
         let (leader, is_alone) = (self.other_leader(), self.is_leaderless());
         let is_whole = self.standstill().is_none() && self.stream.store().unreadable().is_empty();
         let Some(reads) = &mut self.reads else { return false };
-        let Some(first) = reads.waiting.front() else { return false };
+        let Some(first) = reads.waiting.front_mut() else { return false };
         let has_it = first.index.is_some_and(|index| index <= self.stream.applied().0);
         let to = match leader {
             _ if self.leading || has_it && is_whole => None,
             Some(_) if now < reads.lagging || !is_whole => leader,
+            // A leader that does not say how far it is would not answer the get either.
+            Some(_) if now >= first.until && first.index.is_none() => {
+                (first.until, reads.asked.1) = (now + PATIENCE, 0);
+                return false;
+            }
             Some(_) if now >= first.until => {
                 reads.lagging = now + LAGGING;
                 leader
@@ -180,6 +185,11 @@ impl<A: Account> Member<A> {
             let answer = Message { index, log_term, context: question.context, ..<_>::default() };
             self.say(io, question.from, MessageType::MsgReadIndexResp, answer);
         }
+    }
+
+    /// The leader is of a version that does not say how far it is.
+    pub fn leave_reads_to_leader(&mut self, io: &Io<'_, A>) {
+        self.reads.iter_mut().for_each(|reads| reads.lagging = io.around.now() + LAGGING);
     }
 
     /// The leader's answer.

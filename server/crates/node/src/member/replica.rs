@@ -33,8 +33,6 @@ const HEARTBEAT: usize = 10;
 const ALONE: u32 = 600;
 /// and until one does that need not have lost anything, if all others are there.
 const DOUBTED: u32 = 100;
-/// The same between two attempts of a leader without room to have another one lead.
-const ROOM: u32 = 100;
 /// The same that an election which is under way is not disturbed.
 const VOTING: u32 = 2;
 /// The same without a leader until reads are answered from what is here.
@@ -57,9 +55,7 @@ pub(super) struct Peers {
     led: u64,
     /// All replicas have files, and that is recorded.
     founded: bool,
-    /// Tenths of a second that it leads without room for publishes.
-    full: u32,
-    /// The same that a silent one has heard of no leader.
+    /// Tenths of a second that a silent one has heard of no leader.
     unheard: u32,
     /// Of these, since the servers of all replicas are up.
     together: u32,
@@ -352,6 +348,7 @@ impl<A: Account> Member<A> {
             return;
         }
         self.not_reached(replica);
+        self.hasten_fence();
         if self.group.leader() == Some(replica)
             && let Some(peers) = &mut self.peers
         {
@@ -403,11 +400,10 @@ impl<A: Account> Member<A> {
         }
         let is_full = self.leading && io.around.facts(&self.account, self.memory).server_full;
         let is_broken = self.coverage.is_broken() || self.standstill().is_some();
-        let Some(peers) = &mut self.peers else { return };
-        peers.full = if is_full { peers.full + 1 } else { 0 };
-        // The others may have no room either: then there is no use in going round.
-        if peers.full % ROOM == 1 || is_broken {
+        if is_broken {
             self.hand_over(0);
+        } else if is_full && let Some(to) = self.follower_with_room() {
+            self.hand_over_to(to);
         }
     }
 
