@@ -2,11 +2,12 @@
 //! that try again under the same id and a worker that acks, each through one server after another.
 
 use super::rig::{STREAM, eventually};
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, ensure};
 use async_nats::jetstream::consumer::PullConsumer;
-use async_nats::{Client, HeaderMap, jetstream};
+use async_nats::{Client, HeaderMap, Subject, jetstream};
 use bytes::Bytes;
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -124,7 +125,7 @@ async fn publish(ledger: Arc<Mutex<Ledger>>, clients: Vec<Client>, name: String)
 async fn work(ledger: Arc<Mutex<Ledger>>, clients: Vec<Client>) {
     for client in clients.iter().cycle() {
         // What is not acked comes again.
-        let _ = timeout(3 * PATIENCE, fetch(&ledger, client)).await;
+        let _ = timeout(2 * PATIENCE, fetch(&ledger, client)).await;
         sleep(4 * PACE).await;
     }
 }
@@ -133,17 +134,22 @@ async fn fetch(ledger: &Mutex<Ledger>, client: &Client) -> Result<()> {
     let js = jetstream::new(client.clone());
     let consumer: PullConsumer = js.get_consumer_from_stream(WORKER, STREAM).await?;
     let confirmed = ledger.lock().unwrap().confirmed.clone();
-    let mut batch = consumer.fetch().max_messages(50).messages().await?;
+    let mut batch = consumer.fetch().max_messages(200).messages().await?;
+    let mut acks = Vec::new();
     while let Some(Ok(message)) = batch.next().await {
         let seq = message.info().unwrap().stream_sequence;
         assert!(!confirmed.contains(&seq), "{seq} comes again after its ack was confirmed");
         let before = ledger.lock().unwrap().delivered.insert(seq, message.payload.clone());
         assert!(before.is_none_or(|before| before == message.payload), "{seq} has changed");
-        // Not `double_ack`: a status such as "no responders" must not pass for a confirmation.
-        let reply = message.reply.clone().ok_or_else(|| anyhow!("no ack subject"))?;
-        if client.request(reply, "+ACK".into()).await?.status.is_none() {
-            ledger.lock().unwrap().confirmed.insert(seq);
-        }
+        acks.extend(message.reply.clone().map(|subject| ack(ledger, client, seq, subject)));
     }
+    join_all(acks).await;
     Ok(())
+}
+
+/// Not `double_ack`: a status such as "no responders" must not pass for a confirmation.
+async fn ack(ledger: &Mutex<Ledger>, client: &Client, seq: u64, subject: Subject) {
+    if client.request(subject, "+ACK".into()).await.is_ok_and(|answer| answer.status.is_none()) {
+        ledger.lock().unwrap().confirmed.insert(seq);
+    }
 }
