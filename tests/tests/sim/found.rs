@@ -1,6 +1,7 @@
 //! Faults that seeds have found, as the short plans that show them.
 
 use gust_tests::sim::cluster::plan::Action::{self, *};
+use gust_tests::sim::cluster::plan::Harm::*;
 use gust_tests::sim::cluster::plan::Kind::*;
 use gust_tests::sim::cluster::{Plan, run};
 
@@ -35,4 +36,30 @@ fn a_stream_that_moved_away_does_not_keep_the_log_after_a_restart() {
             (9000, 2000, Load(1)),
         ],
     );
+}
+
+#[test]
+fn a_server_that_is_stopped_after_its_log_failed_remembers_who_it_is() {
+    holds(
+        584,
+        &[
+            (0, 0, Create(0, LastPerSubject, 16)),
+            (0, 0, Create(1, LastPerSubject, 31)),
+            (1874, 718, Load(0)),
+            (1901, 837, Checkpoint(0)),
+            (2212, 8888, FailSync(0)),
+            (2960, 347, Load(1)),
+            (4279, 155, Stop(0)),
+        ],
+    );
+}
+
+#[test]
+fn a_server_that_lost_the_start_of_its_log_begins_no_replica_anew() {
+    holds(1089, &[(0, 0, Create(2, Last, 14)), (3026, 98, Damage(2, Cut, 191))]);
+}
+
+#[test]
+fn replicas_that_found_no_room_for_their_files_get_them_later() {
+    holds(1, &[(0, 3000, FullDisk(1)), (0, 3000, FullDisk(2)), (0, 0, Create(0, All, 7))]);
 }

@@ -114,6 +114,11 @@ impl Coverage {
         self.broken |= !disk_full && !makes(Mistake::SyncAgain);
     }
 
+    /// The files whose checkpoint failed were replaced by a copy.
+    pub fn mended(&mut self) {
+        self.broken = false;
+    }
+
     /// Whether a checkpoint failed for good.
     pub fn is_broken(&self) -> bool {
         self.broken

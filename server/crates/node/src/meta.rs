@@ -88,6 +88,8 @@ pub struct Meta {
     fresh: BTreeSet<u64>,
     /// Voters that do not follow this leader, with the tick since which they have not.
     absent: BTreeMap<u64, u32>,
+    /// Groups in the log of which a registry that lacks changes cannot say whether they are here.
+    pub(crate) logged: BTreeSet<u64>,
     /// The log failed: nothing more is written.
     lost: bool,
 }
@@ -138,6 +140,7 @@ impl Meta {
             given: BTreeMap::new(),
             fresh: BTreeSet::new(),
             absent: BTreeMap::new(),
+            logged: BTreeSet::new(),
             lost: false,
         })
     }
@@ -532,8 +535,8 @@ impl Meta {
     }
 
     fn begin_save(&mut self) -> Option<(SnapshotJob, Lsn)> {
-        // A snapshot would pass for whole, and hide who this server is.
-        let is_due = self.coverage.wants_checkpoint() && !self.assets.is_forgetful();
+        // Without its group a snapshot would lack who this server is and what it has promised.
+        let is_due = self.coverage.wants_checkpoint() && !self.lost && !self.assets.is_forgetful();
         is_due.then(|| {
             let covers = self.coverage.begin();
             let (assets, stores) = (self.assets.clone(), self.stores.clone());

@@ -57,6 +57,9 @@ const UNRECORDED: &str = "the record of its creation is missing in the log; it w
 const REBUILT: &str = "its checkpoints are lost or damaged; its messages were found in its blocks, \
                         its older consumers are gone";
 
+/// Why one of several replicas may have forgotten a vote: the log reaches back by two only.
+const STALE: &str = "its two newest checkpoints are damaged";
+
 /// How a store is opened.
 pub struct Settings {
     /// Where it is.
@@ -161,17 +164,7 @@ pub fn open<A: Account>(
     let council = r.take_council();
     let place = Place::find(&mut identity, &r.registry, &council, clustered, &*disk)?;
     let place = r.doubt(place, &council);
-    if !makes(Mistake::VoterForgets) {
-        r.miss_files(place.replica());
-    }
-    if matches!(place, Place::Forgetful { .. }) {
-        r.doubt_replicas(place.replica());
-    } else {
-        r.make_way_for_others(place.replica());
-        let moved = r.moved_away(place.replica());
-        moved.iter().for_each(|group| wal.release_group(*group));
-        kept::forget(&*disk, &moved);
-    }
+    let logged = r.sort_out(&place, &mut wal);
     let unused = r.take_unused(place.replica(), host);
     let (members, registry) = r.finish(host, place.replica(), report.end_lsn)?;
     let assets = Arc::new(Assets::new(registry));
@@ -179,6 +172,7 @@ pub fn open<A: Account>(
     let now = (identity.boots + 1, report.end_lsn);
     let meta = Meta::new(assets.clone(), stores, council.restored, &place, now);
     let mut meta = meta.map_err(|e| format!("the registry of streams: {e}"))?;
+    meta.logged = logged;
     let is_accepted = losses.iter().any(|l| l.group == META_GROUP && l.accepted);
     if (found && noted) || is_accepted {
         // Found once more they would be a loss once more.
@@ -269,6 +263,8 @@ struct Found {
     written: u64,
     /// See [`store::Opened::rebuilt`].
     rebuilt: bool,
+    /// See [`STALE`].
+    is_stale: bool,
     rejoin: Option<Rejoin>,
     trail: Trail,
     stream: Stream,
@@ -315,6 +311,7 @@ impl Recovering {
 
     fn open(&mut self, record: &AssetRecord) {
         let group = record.group;
+        self.recognize_server(record);
         // One whose configuration cannot be read is set aside already.
         let Some(asset) = self.registry.get(group) else { return };
         let (config, may_be_new) = (asset.config.clone(), self.registry.is_founding(group));
@@ -367,6 +364,8 @@ impl Recovering {
     fn take(&mut self, group: u64, opened: store::Opened) {
         let store::Opened { stream, notes, covered, begun, written, rebuilt, replica } = opened;
         self.clock = self.clock.max(begun);
+        let is_stale = replica.is_some()
+            && notes.iter().filter(|n| n.contains(&format!("/{group}/index-"))).count() > 1;
         self.notes.extend(notes.into_iter().map(|n| (group, n)));
         self.registry.founded(group);
         let last = stream.applied();
@@ -387,6 +386,7 @@ impl Recovering {
             covered,
             written,
             rebuilt,
+            is_stale,
             rejoin,
             trail,
             stream,
@@ -436,6 +436,7 @@ impl Recovering {
             trail: &f.trail,
             beside: match f.rebuilt {
                 true => Some(REBUILT),
+                false if f.is_stale => Some(STALE),
                 false => self.unrecorded.contains(group).then_some(UNRECORDED),
             },
             is_unrecorded: self.unrecorded.contains(group),
@@ -533,7 +534,9 @@ impl Recovering {
     fn gone(&self, whole: bool) -> Vec<u64> {
         let deleted: BTreeSet<u64> = self.registry.deleted().map(|r| r.group).collect();
         let gone = |g: &u64| {
-            *g != META_GROUP && !self.registry.knows(*g) && (whole || deleted.contains(g))
+            *g != META_GROUP
+                && !self.registry.knows(*g)
+                && (whole || deleted.contains(g) || self.registry.is_gone(*g))
         };
         self.logged.iter().copied().filter(gone).collect()
     }

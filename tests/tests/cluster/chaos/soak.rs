@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 fn every_kind_of_file_is_flipped_cut_and_zeroed() {
     isolated(async |mut network| {
         let mut rig = Rig::new(3, network.as_mut()).start().await;
-        let kind = |path: &PathBuf| path.to_string_lossy().replace(|c: char| c.is_numeric(), "");
+        let kind =
+            |path: &PathBuf| path.to_string_lossy().replace(|c: char| c.is_ascii_hexdigit(), "");
         let mut rng = Rng::new(seeds(0..1).0.start);
         rig.servers[1].restart().unwrap();
         for harm in [Harm::Flip, Harm::Cut, Harm::Zero] {

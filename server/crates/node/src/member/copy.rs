@@ -241,6 +241,7 @@ impl<A: Account> Member<A> {
             Box::new(move |member, io| match installed {
                 Ok(stream) => {
                     member.go_on_with(stream);
+                    member.coverage.mended();
                     // Its blocks are others now.
                     if let Some(peers) = &mut member.peers {
                         peers.copies.run = 0;

@@ -107,6 +107,13 @@ impl Meta {
         if was_forgetful {
             self.set_forgotten_aside(io, &old);
         }
+        for group in std::mem::take(&mut self.logged) {
+            let is_over =
+                |r: &Registry| r.is_gone(group) || r.get(group).is_some_and(|a| !a.is_on(me));
+            if !old.get(group).is_some_and(|a| a.is_on(me)) && self.assets.read(is_over) {
+                io.out.push(Output::Gone(group));
+            }
+        }
         self.assets.is_whole();
         for asset in self.assets.all().iter().filter(|a| !old.knows(a.group)) {
             self.begin(io, asset, Box::new(|| {}));

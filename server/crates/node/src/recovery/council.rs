@@ -155,6 +155,11 @@ impl Recovering {
         let is_damaged = !report.gaps.is_empty() || self.lacks_changes();
         let is_blank = self.council.replica == 0 && identity.promise.cluster().is_some();
         let council = &mut self.council;
+        // The log goes on from a snapshot that is not there.
+        let (restored, index) = (&council.restored, self.registry.index());
+        if !council.was_alone() && (restored.begins > index || restored.commit > index) {
+            (council.is_lost, council.had_others) = (true, true);
+        }
         council.had_others |= is_damaged && is_blank && !founded_alone;
         council.had_others |=
             council.is_lost && was_used && !(founded_alone && council.was_alone());

@@ -4,14 +4,18 @@
 use super::serve::tell_unserved;
 use super::{AWAY, Found, Recovering, SHARED};
 use crate::assets::{Asset, Registry};
+use crate::kept;
 use crate::loss::FORGOTTEN;
 use crate::member::settings;
+use crate::mistake::{Mistake, makes};
+use crate::place::Place;
 use bytes::Bytes;
 use gust_jetstream::registry::made_at;
 use gust_jetstream::stream::log::Change;
 use gust_raft::{Committed, EntryKind, Group, LogWrite, RestoreError, Restored};
 use gust_storage::record::frames;
-use gust_storage::wal::{Lsn, WalRecord};
+use gust_storage::wal::{Lsn, Wal, WalRecord};
+use std::collections::BTreeSet;
 
 impl Recovering {
     /// Whether the log speaks of the stream of `group` as one of several replicas. One that was
@@ -76,9 +80,27 @@ impl Recovering {
 }
 
 impl Recovering {
+    /// Decides which replicas go on, when all of the log was read. Returns the groups in the log
+    /// if it is not known yet which of them are needed.
+    pub(super) fn sort_out(&mut self, place: &Place, wal: &mut Wal) -> BTreeSet<u64> {
+        let server = place.replica();
+        if !makes(Mistake::VoterForgets) {
+            self.miss_files(server);
+        }
+        if matches!(place, Place::Forgetful { .. }) {
+            self.doubt_replicas(server);
+            return self.logged.clone();
+        }
+        self.make_way_for_others(server);
+        let moved = self.moved_away(server);
+        moved.iter().for_each(|group| wal.release_group(*group));
+        kept::forget(&*self.stores.disk, &moved);
+        BTreeSet::new()
+    }
+
     /// Sets replicas aside that have promised something, as the log says, and whose files are
     /// gone: only another one may begin anew. To be called when all of the log was read.
-    pub(super) fn miss_files(&mut self, server: u64) {
+    fn miss_files(&mut self, server: u64) {
         let (registry, named) = (&self.registry, &self.named);
         let damaged = registry.unserved().map(|u| (u.record.group, u.why.clone()));
         let mut aside: Vec<_> = damaged.filter(|(group, _)| named.contains_key(group)).collect();
@@ -104,7 +126,7 @@ impl Recovering {
 
     /// With a registry that lacks changes only those replicas go on whose files are the ones it
     /// names. Of others nobody knows what they have promised.
-    pub(super) fn doubt_replicas(&mut self, server: u64) {
+    fn doubt_replicas(&mut self, server: u64) {
         let id = |group: u64| self.streams.get(&group).and_then(|found| found.id);
         let is_doubtful = |a: &&Asset| {
             a.is_shared()
@@ -113,7 +135,7 @@ impl Recovering {
                     Some(found) => {
                         found.id.is_some_and(|id| id > 0 && a.member_on(server) != Some(id))
                     }
-                    None => a.is_on(server),
+                    None => server == 0 || a.is_on(server),
                 }
         };
         let doubtful = self.registry.all().filter(is_doubtful).map(|a| (a.group, id(a.group)));
@@ -126,7 +148,7 @@ impl Recovering {
     }
 
     /// Streams with records in the log that have no replica here any more.
-    pub(super) fn moved_away(&self, server: u64) -> Vec<u64> {
+    fn moved_away(&self, server: u64) -> Vec<u64> {
         let is_elsewhere = |group: &u64| {
             server > 0
                 && !self.streams.contains_key(group)
@@ -146,7 +168,7 @@ impl Recovering {
 
     /// Gives up replicas that others have taken the place of, as all that was replayed says.
     /// Their files may go.
-    pub(super) fn make_way_for_others(&mut self, server: u64) {
+    fn make_way_for_others(&mut self, server: u64) {
         let (registry, index) = (&self.registry, self.registry.index());
         let is_over = |group: &u64, found: &Found| {
             let Some(asset) = registry.get(*group) else { return false };

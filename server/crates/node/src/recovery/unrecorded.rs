@@ -1,10 +1,12 @@
 //! Streams whose creation the log does not tell any more: a part of it is damaged. Their
 //! files are there and name them.
 
+use super::council::Council;
 use super::{MISSING, Recovering};
 use crate::adopt;
 use crate::assets::{AssetRecord, META_GROUP, Unserved};
-use gust_jetstream::registry::FOUNDER;
+use crate::store;
+use gust_jetstream::registry::{FOUNDER, is_shared, server_of};
 use gust_storage::wal::{Lsn, RecoveryReport};
 
 impl Recovering {
@@ -46,7 +48,16 @@ impl Recovering {
             tracing::warn!("JetStream: {dir} is left of a deleted stream: remove it");
             return;
         }
-        match adopt::orphan(&self.stores.disk, &dir, &account, group) {
+        let orphan = adopt::orphan(&self.stores.disk, &dir, &account, group);
+        if let Ok(o) = &orphan
+            && o.replica > 0
+            && self.council.replica == 0
+            && self.registry.index() == 0
+        {
+            // A server that has a replica has had a registry.
+            self.council = Council::lost(server_of(o.replica));
+        }
+        match orphan {
             Ok(o) if self.is_taken(&o.record) || !is_lost(o.covered) => {
                 tracing::warn!("JetStream: {dir} belongs to no stream and is left alone");
             }
@@ -64,6 +75,29 @@ impl Recovering {
                 }
             }
             Err(why) => tracing::error!("JetStream: no stream can be read in {dir}: {why}"),
+        }
+    }
+
+    /// The log may have lost the record that says which server this is. Files of a stream tell.
+    pub(super) fn recognize_server(&mut self, record: &AssetRecord) {
+        if self.council.replica > 0 || record.members.iter().all(|m| server_of(*m) == FOUNDER) {
+            return;
+        }
+        let (account, group) = (&record.account, record.group);
+        let dir = store::dir(account, &record.stream_name().unwrap_or_default(), group);
+        match record.members[..] {
+            _ if self.stores.disk.list(&dir).is_err() => {}
+            [only] if !is_shared(&[only]) => self.council.learn(only),
+            _ => {
+                let found = adopt::orphan(&self.stores.disk, &dir, account, group);
+                self.council.learn(
+                    found
+                        .ok()
+                        .map(|o| o.replica)
+                        .filter(|id| server_of(*id) > FOUNDER)
+                        .unwrap_or(0),
+                );
+            }
         }
     }
 
