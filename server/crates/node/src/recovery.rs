@@ -263,8 +263,8 @@ struct Found {
     written: u64,
     /// See [`store::Opened::rebuilt`].
     rebuilt: bool,
-    /// See [`STALE`].
-    is_stale: bool,
+    /// Why it may have forgotten something although the log shows no gap.
+    doubt: Option<&'static str>,
     rejoin: Option<Rejoin>,
     trail: Trail,
     stream: Stream,
@@ -386,7 +386,7 @@ impl Recovering {
             covered,
             written,
             rebuilt,
-            is_stale,
+            doubt: is_stale.then_some(STALE),
             rejoin,
             trail,
             stream,
@@ -436,7 +436,7 @@ impl Recovering {
             trail: &f.trail,
             beside: match f.rebuilt {
                 true => Some(REBUILT),
-                false if f.is_stale => Some(STALE),
+                false if f.doubt.is_some() => f.doubt,
                 false => self.unrecorded.contains(group).then_some(UNRECORDED),
             },
             is_unrecorded: self.unrecorded.contains(group),

@@ -18,7 +18,7 @@ use crate::servers::Servers;
 use crate::unused::Unused;
 use gust_jetstream::config::{ConsumerConfig, RetentionPolicy};
 use gust_jetstream::consumer::Stop;
-use gust_jetstream::stream::is_public;
+use gust_jetstream::stream::{Stream, is_public};
 use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{Group, RestoreError, Restored, Settings};
 use gust_storage::wal::Lsn;
@@ -38,9 +38,16 @@ const VOTING: u32 = 2;
 /// The same without a leader until reads are answered from what is here.
 const LEADERLESS: usize = 20;
 
+/// Makes the files of a new replica.
+type Make = Box<dyn Fn() -> Result<Stream, String> + Send + Sync>;
+/// Tenths of a second between two attempts at that, on average.
+const RETRY: u64 = 20;
+
 /// See the module documentation.
 #[derive(Default)]
 pub(super) struct Peers {
+    /// It has no files yet, because making them failed.
+    unmade: Option<Make>,
     /// The replica that led when its server was lost; 0: none.
     gone: u64,
     /// Tenths of a second without a leader.
@@ -118,8 +125,14 @@ impl<A: Account> Member<A> {
         let empty = stores.begin(account.name(), created, &config);
         let member = Member::new(empty, raft, account, false);
         let mut member = member.among_others(Some(placement));
-        member.leave_for(Box::new(move |_, _| {
-            let made = stores.found(&record, &config, &replica);
+        member.make_files(Box::new(move || stores.found(&record, &config, &replica)));
+        Ok(member)
+    }
+
+    /// Until that succeeds it stands still. It has promised nothing, so it can try again.
+    fn make_files(&mut self, make: Make) {
+        self.leave_for(Box::new(move |_, _| {
+            let made = make();
             Box::new(move |member, io| match made {
                 Ok(stream) => {
                     member.stream = stream;
@@ -127,13 +140,17 @@ impl<A: Account> Member<A> {
                     member.seek_leader(io.around.random());
                 }
                 Err(why) => {
-                    let why = format!("its files cannot be made: {why}");
-                    tracing::error!("{}: {why}; it is tried again at a restart", member.label());
-                    member.with_cx(io, |stream, cx| stream.fail(why, cx));
+                    if let Some(peers) = &mut member.peers {
+                        peers.unmade = Some(make);
+                    }
+                    if member.stream.poisoned().is_none() {
+                        let why = format!("its files cannot be made: {why}");
+                        tracing::error!("{}: {why}; it is tried again", member.label());
+                        member.with_cx(io, |stream, cx| stream.fail(why, cx));
+                    }
                 }
             })
         }));
-        Ok(member)
     }
 
     /// Makes it one of several.
@@ -190,7 +207,8 @@ impl<A: Account> Member<A> {
         if let Some(peers) = self.peers.as_mut().filter(|p| is_for_it && p.overheard <= term) {
             peers.overheard = term;
             peers.unheard = 0;
-            let go_on_without = peers.heard.note(message, io.around.now());
+            let go_on_without =
+                peers.heard.note(message, io.around.now()) && peers.unmade.is_none();
             self.say_who_leads(io, from);
             if go_on_without && !self.fallen {
                 // The others go on without it: one that has promised nothing is to take its place.
@@ -296,6 +314,10 @@ impl<A: Account> Member<A> {
 
     /// A tenth of a second has passed.
     pub(crate) fn tick(&mut self, io: &mut Io<'_, A>) {
+        let is_due = |_: &mut Make| io.around.random().is_multiple_of(RETRY);
+        if let Some(make) = self.peers.as_mut().and_then(|p| p.unmade.take_if(is_due)) {
+            return self.make_files(make);
+        }
         self.count_hand_over();
         self.leave_memory(io.around.now());
         if !self.has_a_say() {

@@ -153,7 +153,9 @@ impl Recovering {
         let founded_alone =
             identity.promise.cluster().is_some_and(|c| c.members == [identity.node]);
         let is_damaged = !report.gaps.is_empty() || self.lacks_changes();
-        let is_blank = self.council.replica == 0 && identity.promise.cluster().is_some();
+        let has_promise = identity.promise.cluster().is_some();
+        let is_blank = self.council.replica == 0
+            && (has_promise || self.registry.all().any(|a| a.is_shared()));
         let council = &mut self.council;
         // The log goes on from a snapshot that is not there.
         let (restored, index) = (&council.restored, self.registry.index());
@@ -163,6 +165,10 @@ impl Recovering {
         council.had_others |= is_damaged && is_blank && !founded_alone;
         council.had_others |=
             council.is_lost && was_used && !(founded_alone && council.was_alone());
+        if council.lacks().is_some() && !has_promise {
+            let why = "meta/ is lost, and with it what was known of earlier damage";
+            self.streams.values_mut().filter(|f| f.is_named()).for_each(|f| f.doubt = Some(why));
+        }
     }
 
     /// Whether a loss of the registry is noted, and not accepted.
