@@ -126,11 +126,12 @@ fn choose_nearest<'a, S>(
     random: &impl Fn() -> u64,
     to: &mut impl Receivers<S>,
 ) -> Option<Picked<'a, S>> {
-    let reached = group
-        .remote
-        .iter()
-        .filter_map(|m| to.reaches(&m.value).then(|| (to.distance(&m.value), m)));
-    let mut servers: SmallVec<[_; 16]> = reached.collect();
+    let mut servers = SmallVec::<[_; 16]>::new();
+    for member in &group.remote {
+        if to.reaches(&member.value) {
+            servers.push((to.distance(&member.value), member));
+        }
+    }
     let nearest = servers.iter().map(|(distance, _)| *distance).min();
     servers.retain(|(distance, _)| Some(*distance) == nearest);
     let here = group.members.len() as u64;

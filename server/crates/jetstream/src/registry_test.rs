@@ -2,8 +2,8 @@
 
 use crate::config::{StorageType, StreamConfig};
 use crate::registry::{
-    Applied, Asset, AssetChange, AssetRecord, Registry, Server, Snapshot, config_text, count_of,
-    server_of,
+    Applied, Asset, AssetChange, AssetRecord, ClusterChange, Registry, Server, Snapshot,
+    config_text, count_of, server_of,
 };
 use proptest::prelude::*;
 use std::collections::BTreeSet;
