@@ -82,7 +82,7 @@ impl<'a> Connection<'a> {
     /// One that has no MQTT session yet.
     pub fn new(session: &'a mut Session, account: Arc<AccountState>) -> Box<Self> {
         let store = Store::new(&session.shard, &account);
-        let mut mailbox = Mailbox::new(&session.shard, &account);
+        let mut mailbox = Mailbox::new(&session.shard, &account, false);
         mailbox.listen(&inbox(&store.id, '*'), "");
         Box::new(Self {
             outlet: Outlet::new(&session.client, &account),

@@ -29,6 +29,11 @@ pub enum End {
         "the consumer of its session is gone or cannot be reached; the client has to reconnect"
     )]
     NoConsumer,
+    #[error(
+        "its session subscribes to {0:?}, which this user may not; the session is kept. Allow that \
+         subject, or connect once with a clean session"
+    )]
+    Forbidden(String),
 }
 
 impl End {
@@ -38,6 +43,7 @@ impl End {
             Self::Closed(reason) => *reason,
             Self::Packet(PacketError::Payload(_)) => CloseReason::MaxPayloadExceeded,
             Self::Packet(PacketError::Version(_)) => CloseReason::BadClientProtocolVersion,
+            Self::Forbidden(_) => CloseReason::AuthenticationFailure,
             Self::LongTopic(_) => CloseReason::MaxControlLineExceeded,
             Self::Store(e) if e.is_conflict() => CloseReason::DuplicateClientId,
             Self::Store(_) | Self::NoConsumer => CloseReason::JetStreamUnavailable,
@@ -50,6 +56,7 @@ impl End {
         use CloseReason as R;
         match self {
             Self::Packet(e) => e.return_code(),
+            Self::Forbidden(_) => Some(ReturnCode::NotAuthorized),
             Self::ExactlyOnce => Some(ReturnCode::WillQos),
             Self::Closed(R::AuthenticationFailure | R::ProxyRequired | R::ProxyNotTrusted) => {
                 Some(ReturnCode::NotAuthorized)

@@ -27,13 +27,20 @@ struct Queue {
     /// With their bytes.
     messages: Mutex<(VecDeque<OwnedMessage>, usize)>,
     filled: Notify,
+    /// What comes over a leafnode connection is not taken.
+    is_domestic: bool,
 }
 
 impl Mailbox {
-    /// One that listens to nothing yet.
-    pub fn new(shard: &Rc<Shard>, account: &Arc<AccountState>) -> Self {
+    /// One that listens to nothing yet; a domestic one ignores leafnodes.
+    pub fn new(shard: &Rc<Shard>, account: &Arc<AccountState>, is_domestic: bool) -> Self {
         let (shard, account) = (shard.clone(), account.clone());
-        Self { shard, account, queue: Arc::default(), subs: Vec::new() }
+        Self {
+            shard,
+            account,
+            queue: Arc::new(Queue { is_domestic, ..Queue::default() }),
+            subs: Vec::new(),
+        }
     }
 
     /// Listens to `subject` too, as a member of `group` unless that is empty.
@@ -58,6 +65,19 @@ impl Mailbox {
         let (messages, bytes) = &mut *self.queue.messages.lock();
         messages.retain(|m| !m.subject.starts_with(prefix.as_bytes()));
         *bytes = messages.iter().map(size).sum();
+    }
+
+    /// Drops what waits, and takes nothing until it is opened.
+    pub fn close(&self) {
+        *self.queue.messages.lock() = (VecDeque::new(), MAX_BYTES);
+    }
+
+    /// Takes messages again.
+    pub fn open(&self) {
+        let (messages, bytes) = &mut *self.queue.messages.lock();
+        if messages.is_empty() {
+            *bytes = 0;
+        }
     }
 
     /// The oldest message.
@@ -85,7 +105,7 @@ impl Drop for Mailbox {
             self.shard.server.unsubscribe(&self.shard, &self.account, sub);
         }
         // Cached matches of others may keep the queue for long.
-        *self.queue.messages.lock() = (VecDeque::new(), MAX_BYTES);
+        self.close();
     }
 }
 
@@ -98,6 +118,9 @@ impl Receiver for Arc<Queue> {
         _: Origin<'_>,
         sum: &mut Delivered,
     ) -> bool {
+        if self.is_domestic && m.leaf.is_some() {
+            return false;
+        }
         let message = m.to_owned_message();
         {
             let (messages, bytes) = &mut *self.messages.lock();

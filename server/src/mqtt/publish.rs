@@ -6,10 +6,12 @@ use super::error::End;
 use super::store::{StoreError, Unacked};
 use super::takeover::hash;
 use crate::client::session::Session;
+use crate::clock;
 use crate::deliver::{Message, Origin};
 use crate::shard::room;
 use crate::stats::add;
 use bytes::Bytes;
+use gust_account::{CloseCause, Recheck};
 use gust_mqtt::packet::{PacketError, Publish};
 use gust_mqtt::streams::{self, MESSAGES, RETAINED};
 use gust_mqtt::{Ack, Qos, encode, topic};
@@ -74,8 +76,16 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Publishes the will, if there is one.
+    /// Publishes the will, if there is one and its user was not removed or revoked.
     pub async fn publish_will(&mut self) -> Result<(), StoreError> {
+        let Session { shard, client, identity, .. } = &*self.session;
+        if let Some(who) = identity.as_ref().filter(|_| self.will.is_some())
+            && let Recheck::Close(how) =
+                shard.server.rules.load().recheck(who, client.kind(), clock::wall())
+            && !matches!(how.cause, CloseCause::Expired)
+        {
+            return Ok(());
+        }
         let Some(will) = self.will.take().and_then(|will| self.admit(will)) else { return Ok(()) };
         let will = [(will, None)];
         let stored = self.store_messages(&will).await;

@@ -171,6 +171,7 @@ impl Connection<'_> {
         silence: Option<Duration>,
         retry_at: Instant,
     ) -> Result<(), CloseReason> {
+        self.store.rest();
         let (client, now) = (self.session.client.clone(), Instant::now());
         let blocked = client.out.blocked_since().is_some();
         let has_more = self.can_scan() || (self.scans.is_empty() && self.window.can_send());

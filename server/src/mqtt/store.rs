@@ -88,10 +88,19 @@ impl Store {
             ns @ 1.. => Duration::from_nanos(ns as u64),
             _ => TIMEOUT,
         };
-        let (id, mut answers) = (server.nuid(), Mailbox::new(shard, account));
+        // Streams behind a leafnode answer too, and without domains nothing else tells them apart.
+        let is_here = api == "$JS.API"
+            && server.jetstream.get().is_some()
+            && account.jetstream.limits().is_some();
+        let (id, mut answers) = (server.nuid(), Mailbox::new(shard, account, is_here));
         answers.listen(&format!("$MQTT.JSA.{id}.*"), "");
         let (shard, account) = (shard.clone(), account.clone());
         Self { id, domain, timeout, shard, account, api, answers, asked: 0 }
+    }
+
+    /// Nothing is asked for now: what others send to its reply subjects is not kept.
+    pub fn rest(&self) {
+        self.answers.close();
     }
 
     /// Publishes and does not wait. Whether anybody listens.
@@ -103,6 +112,7 @@ impl Store {
     /// Sends a request; its number, if anybody listens.
     fn send(&mut self, subject: &str, headers: &[u8], body: &[u8]) -> Option<u64> {
         self.asked += 1;
+        self.answers.open();
         let reply = format!("$MQTT.JSA.{}.{}", self.id, self.asked);
         self.tell(subject.as_bytes(), reply.as_bytes(), headers, body).then_some(self.asked)
     }

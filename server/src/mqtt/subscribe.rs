@@ -71,16 +71,14 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Takes up the subscriptions of a session that goes on, as far as its user may have them now.
+    /// Takes up the subscriptions of a session that goes on. One that exceeds a limit now stays in
+    /// the record, and gets only stored messages.
     pub async fn resume(&mut self) -> Result<(), StoreError> {
         self.outlet.hold();
         for (filter, qos) in self.record.clone().subscriptions() {
             match self.permit(filter) {
                 Ok(()) => self.listen(filter, qos),
-                Err(why) => {
-                    self.refused(filter, &why);
-                    self.changed |= self.record.unsubscribe(filter);
-                }
+                Err(why) => self.refused(filter, &why),
             }
         }
         self.resume_consumer().await?;

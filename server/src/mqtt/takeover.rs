@@ -1,6 +1,7 @@
 //! A session has one connection in the whole cluster: the one that wrote its record last.
 
 use super::connection::{Connection, inbox};
+use super::error::End;
 use super::store::{StoreError, Unacked};
 use super::streams;
 use gust_jetstream::error::code;
@@ -23,20 +24,20 @@ const ATTEMPTS: usize = 8;
 
 impl Connection<'_> {
     /// Makes this the connection of `client_id`. Whether a session goes on.
-    pub async fn claim(&mut self, client_id: &str, clean: bool) -> Result<bool, StoreError> {
+    pub async fn claim(&mut self, client_id: &str, clean: bool) -> Result<bool, End> {
         for _ in 1..ATTEMPTS {
             match self.try_claim(client_id, clean).await {
-                Err(e) if e.is_conflict() => {}
-                Err(e) if e.is(code::STREAM_NOT_FOUND) => streams::doubt(&self.account),
+                Err(End::Store(e)) if e.is_conflict() => {}
+                Err(End::Store(e)) if e.is(code::STREAM_NOT_FOUND) => streams::doubt(&self.account),
                 result => return result,
             }
         }
         self.try_claim(client_id, clean).await
     }
 
-    async fn try_claim(&mut self, client_id: &str, clean: bool) -> Result<bool, StoreError> {
+    async fn try_claim(&mut self, client_id: &str, clean: bool) -> Result<bool, End> {
         streams::ensure(&mut self.store).await?;
-        let mut found = self.load(client_id).await?;
+        let mut found = self.load(client_id, clean).await?;
         let mut asked = String::new();
         while let Some(Record { owner, .. }) = &found
             && !owner.is_empty()
@@ -45,7 +46,7 @@ impl Connection<'_> {
             // It answers when its will is out and its acks are, so both come before anything new.
             asked.clone_from(owner);
             self.store.ask(&inbox(owner, LEAVE), b"", Instant::now() + LEAVE_WAIT).await;
-            found = self.load(client_id).await?;
+            found = self.load(client_id, clean).await?;
         }
         if let Some(ended) = found.take_if(|found| found.clean || clean) {
             self.record = ended;
@@ -58,7 +59,8 @@ impl Connection<'_> {
         Ok(present)
     }
 
-    async fn load(&mut self, client_id: &str) -> Result<Option<Record>, StoreError> {
+    /// Who may not have all its subscriptions does not go on with a session: its messages would be lost.
+    async fn load(&mut self, client_id: &str, clean: bool) -> Result<Option<Record>, End> {
         let subject = self.record_subject(client_id);
         let stored = self.store.get(SESSIONS, json!({ "last_by_subj": subject })).await?;
         self.revision = stored.as_ref().map_or(0, |stored| stored.seq);
@@ -69,6 +71,15 @@ impl Connection<'_> {
             tracing::warn!(
                 "{label} - {subject} holds no session of this client; it gets a new one"
             );
+        }
+        if let Some(permissions) = &self.session.rights.permissions
+            && let Some(resumed) = record.as_ref().filter(|record| !clean && !record.clean)
+        {
+            for (filter, _) in resumed.subscriptions() {
+                if !permissions.can_subscribe(filter.as_bytes(), b"") {
+                    return Err(End::Forbidden(filter.to_owned()));
+                }
+            }
         }
         Ok(record)
     }

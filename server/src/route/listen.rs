@@ -25,6 +25,8 @@ use tokio::time::timeout;
 
 /// How long a nats-server waits for its refusal.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Connections of one listener that have not logged in. Further ones wait in the kernel.
+const STRANGERS: usize = 256;
 /// How long a refused peer may take to read why.
 const LINGER: Duration = Duration::from_millis(500);
 
@@ -82,14 +84,18 @@ async fn accept(server: Arc<Server>, routes: Arc<Routes>, listener: std::net::Tc
         Err(e) => return tracing::error!("route listener: {e}"),
     };
     let (mut next, mut refused) = (0, Seldom::default());
-    loop {
+    let places = Arc::new(tokio::sync::Semaphore::new(STRANGERS));
+    while let Ok(place) = places.clone().acquire_owned().await {
         match listener.accept().await {
             Ok((socket, addr)) => {
                 let Ok(socket) = socket.into_std() else { continue };
                 let routes = routes.clone();
                 let begin = move |shard: &Shard| {
                     if let (Some(shard), Ok(socket)) = (shard.this(), TcpStream::from_std(socket)) {
-                        tokio::task::spawn_local(open(shard, routes, socket, addr));
+                        tokio::task::spawn_local(async move {
+                            open(shard, routes, socket, addr).await;
+                            drop(place);
+                        });
                     }
                 };
                 server.shard(next).call_first(Box::new(begin));

@@ -1,7 +1,7 @@
 //! MQTT sessions belong to the cluster, not to a server.
 
 use crate::streams::{api, leader_of, wait_for_leader};
-use crate::world::{Cluster, get, until};
+use crate::world::{Cluster, free_ports, get, server, until};
 use gust_tests::mqtt::*;
 use serde_json::json;
 
@@ -15,6 +15,19 @@ fn start() -> Cluster {
         until(|| server.log(), || get(server, "/jsz")["meta_cluster"]["cluster_size"] == 3);
     }
     cluster
+}
+
+#[test]
+fn the_streams_behind_a_leafnode_do_not_answer_for_the_own() {
+    let at = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let sides = [format!("listen: \"{at}\""), format!("remotes: [{{ url: \"nats://{at}\" }}]")];
+    let mqtt = "jetstream {}, mqtt { listen: \"127.0.0.1:-1\", js_api_timeout: \"60s\" }";
+    let both = sides.map(|side| server(&[], &format!("{mqtt}, leafnodes {{ {side} }}")));
+    until(|| both[0].log(), || get(&both[0], "/leafz")["leafnodes"] == 1);
+    for n in 0..10 {
+        let mut device = Device::lasting(&both[n % 2], &n.to_string());
+        assert_eq!([device.subscribe("a", 1), device.subscribe("b", 1)], [1, 1]);
+    }
 }
 
 #[test]

@@ -168,6 +168,18 @@ async fn deliveries_that_are_lost_on_their_way_come_again_in_order() {
     }
 }
 
+#[tokio::test]
+async fn what_a_stream_republishes_arrives_though_it_is_not_kept() {
+    let server = start("", "");
+    let config =
+        json!({ "name": "S", "subjects": ["a"], "republish": { "src": "a", "dest": "b" } });
+    api(&connect(&server).await, "STREAM.CREATE.S", config).await;
+    let mut reader = Device::clean(&server);
+    reader.subscribe("b", 1);
+    Device::clean(&server).publish(QOS1, "a", "x");
+    reader.expect(0, "b", "x");
+}
+
 #[test]
 fn what_is_not_acknowledged_comes_again() {
     let server = start("ack_wait: \"100ms\"", "");
@@ -284,9 +296,20 @@ async fn permissions_hold_on_every_way_also_after_a_reload() {
     }
     let mut all = Device::connect(&server, user("all", "x")).unwrap();
     assert_eq!([all.subscribe("$MQTT/#", 0), all.subscribe("other", 1)], [0x80, 1]);
+    all.subscribe("mine", 1);
+    let lasting = |name| Connect { id: "d", lasting: true, ..user(name, "x") };
+    let mut owner = Device::connect(&server, lasting("all")).unwrap();
+    owner.subscribe("private", 1);
+    assert_eq!(Device::connect(&server, lasting("some")).err(), Some(5));
+    all.publish(QOS1, "private", "x");
+    owner.take("private", "x");
+    let dying = Connect { will: Some(("other", "forbidden will")), ..user("some", "x") };
+    let mut dying = Device::connect(&server, dying).unwrap();
+    dying.write(b"\0\0");
+    dying.rest();
     all.publish(QOS1, "$MQTT/msgs/other", "forged");
     all.publish(RETAIN, "a/secret", "retained");
-    let some = Connect { will: Some(("other", "will")), ..user("some", "x") };
+    let some = Connect { will: Some(("mine", "will of a removed user")), ..user("some", "x") };
     let mut some = Device::connect(&server, some).unwrap();
     assert_eq!([some.subscribe("#", 1), some.subscribe("a/#", 1)], [0x80, 1]);
     some.publish(QOS1, "other", "forbidden");
