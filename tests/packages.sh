@@ -66,7 +66,7 @@ fi
 if [ -z "${RELEASE_DIR:-}" ]; then
     export RELEASE_DIR=${CARGO_TARGET_DIR:-$PWD/target}/packages-test
     rm -rf "$RELEASE_DIR"
-    quiet config/release/build.sh "$(uname -m)"
+    SOURCE_DATE_EPOCH=1700000000 quiet config/release/build.sh "$(uname -m)"
 fi
 GUST_BINARY=$(realpath "$RELEASE_DIR"/gust-*-linux-"$(uname -m)")
 export GUST_BINARY EXPORTER_SOURCE

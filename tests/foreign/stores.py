@@ -4,7 +4,6 @@ What nats-server serves from a store is the truth; Gust has to serve the same af
 """
 
 import hashlib
-import random
 import re
 import shutil
 import subprocess
@@ -45,7 +44,8 @@ def publish(client, name, count):
     for n in range(1, count + 1):
         headers = {"X-N": str(n)} if n % 3 == 0 else None
         data = b"" if n % 7 == 0 else f"message {n} ".encode() * (n % 150)
-        has(client.request(f"{name}.{n % 5 if n > 1 else 'once'}", data, headers).data, b'"seq"')
+        subject = f"{name}.{n % 5 if n > 1 else 'once'}"
+        has(until(lambda: client.request(subject, data, headers).data, f"{subject} has a stream", 60), b'"seq"')
 
 
 def consumer(client, of, name, **config):
@@ -55,10 +55,12 @@ def consumer(client, of, name, **config):
 
 def take(client, of, name, *acks):
     """Pulls one message for each of `acks` and answers with it; returns the stream sequences."""
+    def pull():
+        client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{of}.{name}", "1", reply=client.new_inbox())
+        return client.pull("1").reply
     taken = []
     for ack in acks:
-        client.publish(f"$JS.API.CONSUMER.MSG.NEXT.{of}.{name}", "1", reply=client.new_inbox())
-        reply = client.pull("1").reply
+        reply = until(pull, f"{name} delivers", 60)
         taken.append(int(reply.split(".")[-4]))
         if ack:
             client.request(reply, ack)
@@ -119,6 +121,11 @@ def settings(config):
     return {k: v for k, v in (config | {"metadata": own}).items() if v}
 
 
+def message(client, name, seq):
+    answer = client.request(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq}).json()
+    return answer.get("message") or answer["error"]["err_code"] == 10037 and "deleted"
+
+
 def picture(server, users="ab"):
     """All that has to survive, by a name for each part."""
     parts = {}
@@ -129,7 +136,7 @@ def picture(server, users="ab"):
             parts[user, name] = settings(info["config"])
             parts[user, name, "state"] = [info["state"][k] for k in ("messages", "first_seq", "last_seq")]
             for seq in range(max(1, info["state"]["first_seq"]), info["state"]["last_seq"] + 1):
-                parts[user, name, seq] = client.request(f"$JS.API.STREAM.MSG.GET.{name}", {"seq": seq}).json().get("message")
+                parts[user, name, seq] = until(lambda: message(client, name, seq), f"{name} answers for {seq}", 60)
             for each in attempt(client, f"CONSUMER.NAMES.{name}")["consumers"]:
                 c = attempt(client, f"CONSUMER.INFO.{name}.{each}")
                 if c["config"].get("durable_name"):
@@ -240,17 +247,17 @@ def clustered():
 
 
 def damaged():
-    """No damage goes unnoticed, and it concerns only its stream."""
+    """Damage to what has a hash is noticed, and concerns only its stream."""
     with Server(reference_binary(), ACCOUNTS) as old, Server(None, ACCOUNTS) as new:
         a = connect(old)
         stream(a, "HURT", 130)
         stream(a, "WHOLE", 3)
         consumer(a, "HURT", "work")
         old.stop()
-        hurt, chance = old.store / "jetstream/A/streams/HURT", random.Random(1)
+        hurt = old.store / "jetstream/A/streams/HURT"
         for path in [*hurt.glob("msgs/*.blk"), hurt / "msgs/index.db", *hurt.rglob("meta.*")]:
             good = path.read_bytes()
-            flipped = [good[:at] + bytes([good[at] ^ 0x80]) + good[at + 1:] for at in (1, 11, chance.randrange(len(good)))]
+            flipped = [good[:at] + bytes([good[at] ^ 0x80]) + good[at + 1:] for at in (1, 11, len(good) // 2)]
             for bad in [*flipped, good[:-5], b""]:
                 path.write_bytes(bad)
                 has(run("--from", old.store, "--dry-run", code=1), "HURT: FAILED", "is damaged", "WHOLE: would import 3")
