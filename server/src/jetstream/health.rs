@@ -81,7 +81,11 @@ pub async fn reasons(server: &Arc<Server>, js: &JetStream, o: &Options) -> Vec<R
         if let Some((.., unreadable)) = &state
             && !unreadable.is_empty()
         {
-            out.push(Reason::stream(&account, &name, damaged(&account, &name, unreadable)));
+            out.push(Reason::stream(
+                &account,
+                &name,
+                damaged(&account, &name, unreadable, asset.target().len() > 1),
+            ));
         }
         match state {
             // Deleted while we asked.
@@ -108,7 +112,7 @@ pub async fn reasons(server: &Arc<Server>, js: &JetStream, o: &Options) -> Vec<R
 }
 
 /// Names the messages that cannot be read, or the first of them.
-pub(super) fn damaged(account: &str, stream: &str, seqs: &[u64]) -> String {
+pub(super) fn damaged(account: &str, stream: &str, seqs: &[u64], has_replicas: bool) -> String {
     let mut ranges: Vec<(u64, u64)> = Vec::new();
     for seq in seqs {
         match ranges.last_mut() {
@@ -123,9 +127,16 @@ pub(super) fn damaged(account: &str, stream: &str, seqs: &[u64]) -> String {
     let named: Vec<String> = named.collect();
     // A store remembers only so many.
     let more = ranges.len() > named.len() || seqs.len() >= gust_storage::store::MAX_UNREADABLE;
+    let remedy = match has_replicas {
+        true => {
+            "Do not delete them: other replicas may have them, and this one is made anew when \
+                 one of those is whole"
+        }
+        false => "Restore the stream from a backup, or purge or delete them",
+    };
     format!(
         "JetStream stream '{account} > {stream}' has messages that are damaged on disk: {}{}. \
-         Restore the stream from a backup, or purge or delete them",
+         {remedy}",
         named.join(", "),
         if more { " and others" } else { "" }
     )

@@ -189,7 +189,8 @@ impl Look<'_> {
         }
         let Some(Asset { account, config, .. }) = self.js.assets.get(group) else { return };
         if !sample.unreadable.is_empty() {
-            let what = health::damaged(&account, &config.name, &sample.unreadable);
+            let what =
+                health::damaged(&account, &config.name, &sample.unreadable, sample.is_shared());
             found.push(Finding::new(Fault::Damage, name, what, remedy));
         }
         self.found.extend(found.into_iter().map(|f| f.of_stream(&account, &config.name)));
