@@ -268,6 +268,14 @@ def damaged():
         has(run(*command, code=1), "1.blk is damaged: the hash of sequence 5", "--accept-loss")
         equal(connect(new).api("STREAM.NAMES")["streams"], ["WHOLE"])
         has(run(*command, "--accept-loss"), "imported 129 messages up to sequence 130")
+        # The index is older than the blocks, as after a crash.
+        index = (hurt / "msgs/index.db").read_bytes()
+        block.write_bytes(block.read_bytes().replace(b"massage", b"message"))
+        publish(connect(old.start()), "HURT", 1)
+        old.stop()
+        (hurt / "msgs/index.db").write_bytes(index)
+        (hurt / "msgs/2.blk").unlink()
+        has(run("--from", old.store, "--dry-run", code=1), "are in no block")
 
 
 def mistakes():
@@ -282,7 +290,9 @@ def mistakes():
             (["-c", new.conf], "a running server takes --server"),
             (["-sd", new.dir / "other"], "there is no account A"),
             (login, "accounts A, B"),
-            ([*login, "--account", "A"], "ends with another message"),
+            ([*login, "--account", "A"], "another stream of this name"),
+            ([*login, "--account", "B"], "a login of account A"),
+            (["--from", old.dir, "--dry-run"], "is no store of nats-server"),
             ([*login, "--stream", "T"], "has no stream T"),
             ([], "say where to"),
         ):
@@ -292,15 +302,17 @@ def mistakes():
 
 
 def undelivered():
-    """An interest stream keeps messages for a source that is full."""
+    """An interest stream keeps messages for a source that is full; a work queue would get its jobs again."""
     with Server(reference_binary(), ACCOUNTS) as old:
         a = connect(old)
         stream(a, "ORIGIN", 0, retention="interest")
         a.api("STREAM.CREATE.FULL", {"name": "FULL", "sources": [{"name": "ORIGIN"}], "max_msgs": 1, "discard": "new"})
         until(lambda: list(old.store.rglob("obs/*/meta.sum")), "the source has its consumer", 60)
         until(lambda: publish(a, "ORIGIN", 1) or state(a, "ORIGIN")["messages"] > 3, "messages wait", 60)
+        stream(a, "DONE", 2, retention="workqueue", sources=[{"name": "FULL"}])
+        a.api("STREAM.PURGE.DONE")
         old.stop()
-        has(run("--from", old.store, "--dry-run", code=1), "ORIGIN: FAILED", "holds messages for a mirror or source")
+        has(run("--from", old.store, "--dry-run", code=1), "ORIGIN: FAILED", "holds messages for a mirror or source", "DONE: FAILED")
 
 
 def mirrored():

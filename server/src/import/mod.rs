@@ -44,7 +44,8 @@ fn import(request: &ImportRequest) -> Result<(), String> {
         }
         None => {
             check_one_account(&streams)?;
-            let connection = Connection::open(&request.access, WAIT)?;
+            let mut connection = Connection::open(&request.access, WAIT)?;
+            check_login(&mut connection, request, &streams)?;
             Some(Box::new(Remote { access: request.access.clone(), connection }))
         }
     };
@@ -134,6 +135,24 @@ fn check_one_account(streams: &[Found]) -> Result<(), String> {
         "the store has streams of the accounts {}: import each with --account and a login of it",
         Vec::from_iter(accounts).join(", ")
     ))
+}
+
+/// Names the account of the login, and refuses one that other streams of the store belong to.
+fn check_login(
+    connection: &mut Connection,
+    request: &ImportRequest,
+    streams: &[Found],
+) -> Result<(), String> {
+    // A login may lack the permission to ask.
+    let answer = connection.request("$SYS.REQ.USER.INFO", b"", b"").unwrap_or_default();
+    let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap_or_default();
+    let Some(account) = answer["data"]["account"].as_str() else { return Ok(()) };
+    let owns = |streams: &[Found]| streams.iter().any(|s| s.account == account);
+    if !owns(streams) && owns(&gust_import::find(&request.from).map_err(|e| e.to_string())?) {
+        return Err(format!("this is a login of account {account}: use one of --account"));
+    }
+    let _ = writeln!(std::io::stdout(), "Importing into account {account}");
+    Ok(())
 }
 
 /// A running server.

@@ -21,14 +21,19 @@ pub struct Found {
 }
 
 /// The streams in the stores of some servers, by account and name. A store is named by its
-/// `store_dir` or by the directory `jetstream` in that. Fails if a directory cannot be listed.
+/// `store_dir` or by the directory `jetstream` in that. Fails if one is no store or cannot be listed.
 pub fn find(stores: &[impl AsRef<Path>]) -> Result<Vec<Found>, Error> {
     let mut found: BTreeMap<_, Vec<PathBuf>> = BTreeMap::new();
     for store in stores {
         let store = store.as_ref();
         std::fs::read_dir(store).map_err(|e| Error::Io(store.to_owned(), e))?;
         let inner = store.join("jetstream");
-        for (account, dir) in entries(if inner.is_dir() { &inner } else { store })? {
+        let accounts = entries(if inner.is_dir() { &inner } else { store })?;
+        // A server of a cluster may have no streams, but it has the logs of its groups.
+        if !accounts.values().any(|dir| dir.join("streams").is_dir() || dir.join("_js_").is_dir()) {
+            return Err(Error::NoStore(store.to_owned()));
+        }
+        for (account, dir) in accounts {
             for (name, dir) in entries(&dir.join("streams"))? {
                 // A dot marks what was being deleted.
                 let files = entries(&dir)?;

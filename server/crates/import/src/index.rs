@@ -62,6 +62,12 @@ impl Index {
         span.is_some_and(|(_, last)| seq <= *last) && !self.deleted.contains(seq)
     }
 
+    /// The sequences of the messages it lists.
+    pub(crate) fn held(&self) -> impl Iterator<Item = u64> {
+        let spanned = self.spans.iter().flat_map(|(first, last)| *first..=*last);
+        spanned.filter(|seq| !self.deleted.contains(*seq))
+    }
+
     fn parse(body: &mut &[u8]) -> Option<Index> {
         let &[11, version @ 1..=4] = body.split_off(..2)? else { return None };
         let [messages, _, _, _, last_seq] = numbers(body)?;

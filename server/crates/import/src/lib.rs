@@ -50,6 +50,15 @@ pub enum Error {
          let nats-server run without publishers until it has them"
     )]
     Undelivered(String),
+    /// How far sources were read is known only from the messages that are left.
+    #[error(
+        "each source goes on behind its last message that is still here; later ones that were \
+         removed come again if the origin has them"
+    )]
+    SourcePosition,
+    /// A directory that was named as a store has nothing of one.
+    #[error("{0} is no store of nats-server: see that it is mounted, and name its store_dir")]
+    NoStore(PathBuf),
     /// The server refuses the stream, or does not answer.
     #[error("{0}")]
     Target(String),

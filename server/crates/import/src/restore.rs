@@ -36,7 +36,7 @@ pub trait Target {
 pub enum Outcome {
     /// The stream is durable in the target.
     Imported,
-    /// The target has a stream of that name that ends with the same message.
+    /// The target has it from an earlier import.
     Present,
 }
 
@@ -55,7 +55,7 @@ pub fn restore(stream: &mut Stream<'_>, target: &mut dyn Target) -> Result<Outco
         target.request(account, subject, &headers, body).map_err(Error::Target)
     };
     if let Ok(info) = answer(&ask(&format!("$JS.API.STREAM.INFO.{name}"), b"")?) {
-        return compare(stream, &info["state"]);
+        return compare(stream, &info);
     }
     stream.state.consumer_count = stream.consumers.len() as i64;
     let request = RestoreRequest { config: stream.config.clone(), state: stream.state.clone() };
@@ -97,15 +97,14 @@ fn unreplicate(stream: &mut Stream<'_>) {
 }
 
 /// Tells what an earlier import left from a stream that, say, an application has made meanwhile.
-fn compare(stream: &Stream<'_>, there: &Value) -> Result<Outcome, Error> {
-    let here = &stream.state;
-    let last_ts = there["last_ts"].as_str().and_then(Time::parse);
-    let same_time = here.messages == 0 || here.last_ts.is_zero() || last_ts == Some(here.last_ts);
-    if there["last_seq"] == here.last_seq && same_time {
+fn compare(stream: &Stream<'_>, info: &Value) -> Result<Outcome, Error> {
+    let (here, there) = (&stream.state, &info["state"]);
+    let created = info["created"].as_str().and_then(Time::parse);
+    if created == Some(stream.created) && there["last_seq"] == here.last_seq {
         return Ok(Outcome::Present);
     }
     Err(Error::Target(format!(
-        "the server has a stream of this name that ends with another message (sequence {}, here \
+        "the server has another stream of this name (last sequence {}, here \
          {}); it is left as it is, delete it to import this one",
         there["last_seq"], here.last_seq
     )))

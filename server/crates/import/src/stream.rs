@@ -67,7 +67,10 @@ impl<'a> Stream<'a> {
         best.damage.extend(lost.map(|(_, e)| e));
         best.check_takers();
         if !best.config.sources.is_empty() && best.state.messages < best.state.last_seq {
-            best.notes.push(SOURCES.to_owned());
+            match best.config.retention {
+                RetentionPolicy::Limits => best.notes.push(Error::SourcePosition.to_string()),
+                _ => best.damage.push(Error::SourcePosition),
+            }
         }
         Ok(best)
     }
@@ -142,7 +145,7 @@ impl<'a> Stream<'a> {
         };
         let current = index.as_ref().filter(|index| index.end == end);
         let mut last = index.as_ref().map_or((0, 0), |index| (index.last_seq, index.last_ts));
-        let (mut stored, mut reached) = (0, 0);
+        let (mut stored, mut seen) = (0, Sequences::default());
         for block in blocks {
             let first = stored + 1;
             let content = block.read(&self.config.name, self.keys, &mut stored)?;
@@ -153,7 +156,7 @@ impl<'a> Stream<'a> {
                     RestoreItem::Delete { seq, ts } => (seq, ts, false),
                     RestoreItem::State(_) | RestoreItem::Consumer(_) => continue,
                 };
-                reached = reached.max(seq);
+                seen.insert(seq);
                 if current.is_none() {
                     last = last.max((seq, ts));
                 }
@@ -172,7 +175,7 @@ impl<'a> Stream<'a> {
         self.state.first_seq = self.live.next(0).unwrap_or(empty);
         let missing = match (current, &index) {
             (Some(index), _) => index.messages != self.state.messages,
-            (None, Some(index)) => index.messages > 0 && reached < index.last_seq,
+            (None, Some(index)) => index.messages > 0 && seen.next(index.last_seq).is_none(),
             (None, None) => false,
         };
         if let Some(index) = index.as_ref().filter(|_| missing) {
@@ -181,8 +184,29 @@ impl<'a> Stream<'a> {
             self.damage.push(Error::damaged(&dir, why));
         } else if current.is_none() && stored > 0 {
             self.notes.push(NOT_STOPPED.to_owned());
+            if let Some(index) = &index {
+                self.check_vanished(&dir, index, &seen);
+            }
         }
         Ok(())
+    }
+
+    /// Looks for messages of an outdated index of which neither record nor tombstone was `seen`.
+    fn check_vanished(&mut self, dir: &Path, index: &Index, seen: &Sequences) {
+        let c = &self.config;
+        let trims = c.max_msgs > 0 || c.max_bytes > 0 || c.max_age > 0;
+        let first = if trims { self.state.first_seq } else { 0 };
+        let vanished = index.held().filter(|seq| *seq >= first && !seen.contains(*seq)).count();
+        let removes_anywhere = c.retention != RetentionPolicy::Limits
+            || c.max_msgs_per_subject > 0
+            || c.allow_rollup_hdrs
+            || c.allow_msg_ttl;
+        let why = format!("{vanished} messages that index.db lists are in no block");
+        match vanished {
+            0 => {}
+            _ if removes_anywhere => self.notes.push(format!("{why}; retention can be the cause")),
+            _ => self.damage.push(Error::damaged(dir, why)),
+        }
     }
 
     /// `None`: only the directory is left of it.
@@ -244,8 +268,6 @@ impl<'a> Stream<'a> {
     }
 }
 
-const SOURCES: &str = "each source goes on behind its last message that is still here; later ones \
-                       that were removed come again if the origin has them";
 const NOT_STOPPED: &str = "nats-server was killed or still runs: this is what it had written, and \
                            consumers may get their last messages again";
 
