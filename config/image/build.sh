@@ -6,6 +6,7 @@
 # IMAGE_TOOL  docker, podman or buildah (default: the first one there is)
 # CA_BUNDLE   authorities for TLS to other servers (default: those of this system)
 set -euo pipefail
+umask 022
 binary=${1:?usage: build.sh BINARY [NAME:TAG]}
 here=$(cd "$(dirname "$0")" && pwd)
 fail() { echo "build.sh: $*" >&2; exit 1; }

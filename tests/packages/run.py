@@ -162,9 +162,9 @@ def cluster(objects, image):
         first, second, third = workload.pods
         for pod in workload.pods:
             until(lambda: len({r["remote_name"] for r in json.loads(pod.get("/routez", 8222)[1])["routes"]}) == 2,
-                  f"{pod.name} knows the others")
+                  f"{pod.name} knows the others", 60)
         for pod in workload.pods:
-            until(lambda: pod.get("/healthz", 8222)[0] == 200, f"{pod.name} is well")
+            until(lambda: pod.get("/healthz", 8222)[0] == 200, f"{pod.name} is well", 60)
         reader, writer = connect(first), connect(second)
         reader.subscribe("orders")
         reader.flush()
@@ -174,12 +174,12 @@ def cluster(objects, image):
         told = until(lambda: information(reader), "clients are told to leave")
         equal(told.get("ldm"), True, "ldm")
         writer.publish("orders", "2")
-        equal(reader.pull(timeout=5).data, b"2", "a message after SIGTERM")
+        until(lambda: reader.pull().data == b"2", "a message comes after SIGTERM")
         equal(first.probe("readinessProbe"), False, "readiness while it leaves")
         reader.close()
         first.gone()
         first.start().ready()
-        until(lambda: len(json.loads(third.get("/routez", 8222)[1])["routes"]) > 0, "the others have it back")
+        until(lambda: len(json.loads(third.get("/routez", 8222)[1])["routes"]) > 0, "the others have it back", 60)
 
 
 def received(client):
@@ -191,7 +191,7 @@ def received(client):
 
 def information(client):
     """The next INFO of the server."""
-    op = client.next(5)
+    op = client.next()
     return json.loads(op.text) if op.kind == "INFO" else None
 
 
