@@ -39,10 +39,8 @@ fn a_cluster_keeps_its_promises_and_recovers() {
     let (mut counters, mut recoveries, mut failed) = (Counters::new(), Vec::new(), Vec::new());
     for seed in range {
         let mut plan = Plan::draw(seed);
-        if std::env::var_os("GUST_REDUCE").is_some()
-            && let Err(violation) = run(&plan, None, false)
-        {
-            plan = reduce(plan, None, violation.invariant);
+        if std::env::var_os("GUST_REDUCE").is_some() {
+            plan = reduce(plan, None);
             eprintln!("{plan}");
         }
         match run(&plan, None, print) {
@@ -82,7 +80,7 @@ fn a_failing_plan_is_reduced_to_what_it_takes() {
     let mistake = Some(Mistake::AckUnsynced);
     let fails = |plan: &Plan| run(plan, mistake, false).is_err_and(|v| v.invariant == "acked");
     let long = (0..20).map(Plan::draw).find(fails).expect("nothing is ever synced");
-    let short = reduce(long, mistake, "acked");
+    let short = reduce(long, mistake);
     assert!(fails(&short) && short.actions.len() == 1, "one stream will do: {short}");
 }
 

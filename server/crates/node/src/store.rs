@@ -408,6 +408,8 @@ pub fn remove_deleted(disk: &dyn Disk, assets: &Assets, group: Option<u64>) {
     let mut dirs: Vec<String> = deleted.iter().map(|r| left_of(disk, r)).collect();
     dirs.sort_unstable();
     dirs.dedup();
+    // This server may never have had a stream of that account.
+    dirs.retain(|dir| !disk.list(dir).is_err_and(|e| e.kind() == io::ErrorKind::NotFound));
     if let Err(e) = dirs.iter().try_for_each(|dir| disk.sync_dir(dir)) {
         return tracing::warn!("JetStream: removing the files of deleted streams: {e}");
     }

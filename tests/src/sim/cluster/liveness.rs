@@ -77,7 +77,7 @@ impl Cluster {
         }
         let voters = &agree(&groups).map_err(|why| format!("the registry {why}"))?.members().voters;
         let is_there = |id: &u64| groups.iter().any(|group| group.node() == *id);
-        let is_whole = voters.len() >= 3 && voters.iter().all(is_there);
+        let is_whole = voters.len() == NODES && voters.iter().all(is_there);
         require(is_whole, || format!("the registry has the voters {voters:?}"))
     }
 

@@ -3,10 +3,15 @@
 use super::{Plan, run};
 use gust_node::mistake::Mistake;
 
-/// Drops actions, by halves and then ever fewer, as long as `invariant` is still violated. No
+/// Drops actions, by halves and then ever fewer, as long as it fails alike but for numbers. No
 /// single action of the result can be left out.
-pub fn reduce(mut plan: Plan, mistake: Option<Mistake>, invariant: &str) -> Plan {
-    let fails = |plan: &Plan| run(plan, mistake, false).is_err_and(|v| v.invariant == invariant);
+pub fn reduce(mut plan: Plan, mistake: Option<Mistake>) -> Plan {
+    let failure = |plan: &Plan| {
+        let violation = run(plan, mistake, false).err()?.to_string();
+        Some(violation.chars().filter(|c| c.is_alphabetic()).take(40).collect::<String>())
+    };
+    let Some(first) = failure(&plan) else { return plan };
+    let fails = |plan: &Plan| failure(plan).is_some_and(|failure| failure == first);
     let mut chunk = plan.actions.len().div_ceil(2).max(1);
     loop {
         let before = plan.actions.len();

@@ -116,7 +116,8 @@ impl Recovering {
             WalRecord::Entry { term, index, commit, kind, data, .. } => {
                 let last = self.council.last().max(self.registry.index());
                 self.changes.1.entry(last, index, lsn);
-                self.council.is_lost &= index > 1;
+                // What was made of the files of replicas stands in the way of their records.
+                self.council.is_lost &= index > 1 || self.council.had_others;
                 let kind = EntryKind::from_u8(kind).unwrap_or(EntryKind::Normal);
                 if kind != EntryKind::Normal {
                     self.council.changed.get_or_insert(index);
