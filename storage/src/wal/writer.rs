@@ -283,7 +283,7 @@ impl Wal {
         });
         let (file, pos) = (self.current(), self.pos);
         let end = pos + total;
-        let ahead = if end > self.touched && total < AHEAD / 2 {
+        let ahead = if end > self.touched && total < AHEAD {
             end.next_multiple_of(AHEAD).min(capacity).max(end)
         } else {
             end
@@ -435,7 +435,7 @@ const LARGEST_BATCH: u64 = 1 << 30;
 /// multiple of this: the sync after a first write into reserved space commits
 /// the file system's journal, which costs as much as the sync itself. A larger
 /// write carries that cost alone.
-const AHEAD: u64 = 512 << 10;
+const AHEAD: u64 = 256 << 10;
 
 /// Bytes of an empty block.
 pub(super) fn mark_bytes() -> u64 {
