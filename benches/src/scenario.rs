@@ -57,6 +57,8 @@ scenarios! {
     "cluster-queue" false "3 servers, 3 publishers, 9 members of one queue group, 128 B" => |p, m, s| cluster::fan(3, 9, "q", s.of(1_500_000)).run(p, m);
     "cluster-request-1" false "3 servers, requester and responder at different ones, one request in flight" => |p, m, s| core::request(p, m, &Setup::cluster(3), None, 1, s.of(40_000));
     "cluster-join" false "2 servers with 100,000 subscriptions, from the start of a third until it delivers to them" => |p, m, s| cluster::join(p, m, s.of(100_000));
+    "gateway-1-1" false "publisher and subscriber on both sides of a gateway, 128 B" => |p, m, s| core::Fan { messages: s.of(2_000_000), setup: Setup::supercluster(), ..core::Fan::default() }.run(p, m);
+    "gateway-request-1" false "requester and responder on both sides of a gateway, one request in flight" => |p, m, s| core::request(p, m, &Setup::supercluster(), None, 1, s.of(40_000));
     "leaf-1-1" false "publisher at a hub, subscriber at its leaf, 128 B" => |p, m, s| leafnodes::fan("", s.of(2_000_000)).run(p, m);
     "leaf-queue" false "the same, the subscriber in a queue group" => |p, m, s| leafnodes::fan("q", s.of(2_000_000)).run(p, m);
     "leaf-request-1" false "requester and responder on both sides of a leafnode, one request in flight" => |p, m, s| core::request(p, m, &leafnodes::pair(), None, 1, s.of(40_000));

@@ -67,6 +67,8 @@ pub struct Setup {
     pub others: usize,
     /// They are its leafs instead.
     pub leafs: bool,
+    /// Each is a cluster of its own instead, with a gateway to the first.
+    pub gateways: bool,
     /// A command that runs the server, such as a profiler.
     pub under: &'static [&'static str],
 }
@@ -75,6 +77,11 @@ impl Setup {
     /// A cluster of `servers`.
     pub fn cluster(servers: usize) -> Setup {
         Setup { others: servers - 1, ..Setup::default() }
+    }
+
+    /// Two servers with a gateway between them.
+    pub fn supercluster() -> Setup {
+        Setup { others: 1, gateways: true, ..Setup::default() }
     }
 
     /// With JetStream and nothing else.
@@ -178,6 +185,10 @@ impl Server {
                 0 => format!("leafnodes {{ listen: {hub} }}\n"),
                 _ => format!("leafnodes {{ remotes: [{{ url: \"nats://{hub}\" }}] }}\n"),
             });
+        } else if self.setup.gateways {
+            let (n, own, first) = (self.number, self.routes[self.number], self.routes[0]);
+            let known = format!("gateways: [{{ name: g0, url: \"nats://127.0.0.1:{first}\" }}]");
+            text.push_str(&format!("gateway {{ name: g{n}, listen: 127.0.0.1:{own}, {known} }}\n"));
         } else if self.setup.others > 0 {
             let routes: Vec<_> =
                 self.routes.iter().map(|p| format!("nats://127.0.0.1:{p}")).collect();
