@@ -66,7 +66,16 @@ fi
 if [ -z "${RELEASE_DIR:-}" ]; then
     export RELEASE_DIR=${CARGO_TARGET_DIR:-$PWD/target}/packages-test
     rm -rf "$RELEASE_DIR"
-    SOURCE_DATE_EPOCH=1700000000 quiet config/release/build.sh "$(uname -m)"
+    export SOURCE_DATE_EPOCH=1700000000
+    arch=$(uname -m) profile=${RELEASE_PROFILE:-dist}
+    if quiet rustup target add "$arch-unknown-linux-musl"; then
+        quiet config/release/build.sh "$arch"
+    else
+        echo "skip packages/musl: Rust's library for it does not install; a static build with glibc stands in"
+        RUSTFLAGS="-Ctarget-feature=+crt-static -Cstrip=symbols --remap-path-prefix=$HOME=/home" \
+            CFLAGS="-ffile-prefix-map=$HOME=/home" quiet cargo build --profile "$profile" --target "$arch-unknown-linux-gnu"
+        python3 config/release/package.py "${RELEASE_DIR%/*}/$arch-unknown-linux-gnu/${profile/#dev/debug}/gust" "$arch" "$RELEASE_DIR"
+    fi
 fi
 GUST_BINARY=$(realpath "$RELEASE_DIR"/gust-*-linux-"$(uname -m)")
 export GUST_BINARY EXPORTER_SOURCE
