@@ -152,7 +152,12 @@ impl Body {
             self.stored.resize(self.len, 0);
         }
         let stored = &mut self.stored[..self.len];
-        file.read_exact_at(stored, at).map_err(io("reading block", &block.path))?;
+        file.read_exact_at(stored, at).map_err(|e| match e.kind() {
+            std::io::ErrorKind::UnexpectedEof => {
+                damaged(block, at, "file is shorter than it was".into())
+            }
+            _ => io("reading block", &block.path)(e),
+        })?;
         self.decoded = None;
         if page.flags != 0 {
             if crc32fast::hash(stored) != page.body_crc {

@@ -134,6 +134,11 @@ impl Node {
 
     /// The founding has a simulation of its own, in `gust-cluster`: here a store is told its result.
     fn learn_of_cluster(&mut self, founders: usize, now: i64) -> Result<(), String> {
+        // Damage may have left nothing that says whose store it was.
+        let unused = i128::from(now).to_le_bytes();
+        if self.is_damaged && Identity::open(&self.disk.fork(), unused, now)?.node == unused {
+            (self.id, self.is_new) = (unused, true);
+        }
         if self.is_new {
             let round = (1, first_id(0));
             let members = (0..founders).map(first_id).collect();

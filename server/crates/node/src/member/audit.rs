@@ -204,6 +204,17 @@ impl<A: Account> Member<A> {
         all.filter(|r| !r.is_damaged && self.group.can_succeed(r.member))
     }
 
+    /// Whether this leader is damaged, and a voter whose server is not among those of `target` may
+    /// have whole what cannot be read here.
+    pub(super) fn would_drop_whole(&self, target: &[u64]) -> bool {
+        let Some(peers) = &self.peers else { return false };
+        let stays = |id: u64| target.iter().any(|m| server_of(*m) == server_of(id));
+        let is_damaged =
+            |id| id == self.group.node() || peers.audit.of(id).is_some_and(|r| r.is_damaged);
+        !self.stream.store().unreadable().is_empty()
+            && self.group.members().voters.iter().any(|id| !stays(*id) && !is_damaged(*id))
+    }
+
     /// One of them that could take publishes.
     pub(super) fn follower_with_room(&self) -> Option<u64> {
         self.whole_followers().find(|r| !r.is_full).map(|r| r.member)

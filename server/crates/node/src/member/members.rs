@@ -113,6 +113,7 @@ impl<A: Account> Member<A> {
         let Some(placement) = &self.placement else { return };
         let follows = |m| self.group.follows(m, NEAR) && self.group.hears(m);
         match placement.next(self.group.members(), follows) {
+            Next::Change(_) if self.would_drop_whole(&placement.target) => {}
             Next::Change(change) => self.propose_members(&change),
             Next::Settled if !placement.is_settled && self.group.seal_change() => {
                 let members = placement.target.clone();

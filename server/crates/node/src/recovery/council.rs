@@ -5,6 +5,7 @@
 use super::Recovering;
 use crate::assets::{AssetChange, Logged, META_GROUP, Replica};
 use crate::identity::Identity;
+use crate::loss;
 use crate::place::Place;
 use bytes::Bytes;
 use gust_jetstream::registry::{FOUNDER, made_at, server_of};
@@ -61,7 +62,7 @@ impl Council {
 
     /// What it has to get from the other members although the log has no gap.
     pub(super) fn lacks(&self) -> Option<&'static str> {
-        (self.is_lost && self.had_others).then_some("its snapshots in meta/ are missing or damaged")
+        (self.is_lost && self.had_others).then_some("its snapshots in meta/ or its log are lost")
     }
 
     /// Whether it never had others, not even some that only listened.
@@ -158,18 +159,28 @@ impl Recovering {
         let is_blank = self.council.replica == 0
             && (has_promise || self.registry.all().any(|a| a.is_shared()));
         let council = &mut self.council;
-        // The log goes on from a snapshot that is not there.
+        // Checkpoints do not tell what was confirmed after them.
+        let is_log_gone = !report.gaps.is_empty() && report.records == 0;
+        // Or the log goes on from a snapshot that is not there.
         let (restored, index) = (&council.restored, self.registry.index());
-        if !council.was_alone() && (restored.begins > index || restored.commit > index) {
+        if !council.was_alone()
+            && (is_log_gone || restored.begins > index || restored.commit > index)
+        {
             (council.is_lost, council.had_others) = (true, true);
         }
         council.had_others |= is_damaged && is_blank && !founded_alone;
         council.had_others |=
             council.is_lost && was_used && !(founded_alone && council.was_alone());
-        if council.lacks().is_some() && !has_promise {
-            let why = "meta/ is lost, and with it what was known of earlier damage";
-            self.streams.values_mut().filter(|f| f.is_named()).for_each(|f| f.doubt = Some(why));
-        }
+        let why = if is_log_gone {
+            "nothing is left of the log"
+        } else if council.lacks().is_some() && !has_promise
+            || loss::read(&*self.stores.disk).is_err()
+        {
+            "what meta/ knew of earlier damage is lost"
+        } else {
+            return;
+        };
+        self.streams.values_mut().filter(|f| f.is_named()).for_each(|f| f.doubt = Some(why));
     }
 
     /// Whether a loss of the registry is noted, and not accepted.

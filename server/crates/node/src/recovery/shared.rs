@@ -127,6 +127,7 @@ impl Recovering {
     /// With a registry that lacks changes only those replicas go on whose files are the ones it
     /// names. Of others nobody knows what they have promised.
     fn doubt_replicas(&mut self, server: u64) {
+        self.unused.retain(|group| self.registry.get(*group).is_some_and(|a| a.is_on(server)));
         let id = |group: u64| self.streams.get(&group).and_then(|found| found.id);
         let is_doubtful = |a: &&Asset| {
             a.is_shared()
