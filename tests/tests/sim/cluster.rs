@@ -18,19 +18,20 @@ const FLOORS: [(&str, u64); 9] = [
     ("damaged files", 3),
 ];
 
-/// Each mistake, and the invariant that has to catch it.
-const MISTAKES: [(Mistake, &str); 11] = [
-    (Mistake::VoterForgets, "no_amnesia"),
-    (Mistake::UnprovenDelete, "no_unproven_delete"),
-    (Mistake::AckUnsynced, "acked"),
-    (Mistake::ConfirmsUnsynced, "acked"),
-    (Mistake::ApplyLooksAround, "one_state"),
-    (Mistake::LeadsEarly, "one_content"),
-    (Mistake::VoteRecycled, "no_amnesia"),
-    (Mistake::SnapshotEarly, "one_state"),
-    (Mistake::LeaderStays, "liveness"),
-    (Mistake::CommitUnlogged, "no_amnesia"),
-    (Mistake::OldRegistry, "no_unproven_delete"),
+/// Each mistake, the invariant that has to catch it, and a seed in which it does. When a change
+/// of the nodes makes that another one, the search goes on from there and prints it.
+const MISTAKES: [(Mistake, &str, u64); 11] = [
+    (Mistake::VoterForgets, "no_amnesia", 114),
+    (Mistake::UnprovenDelete, "no_unproven_delete", 3),
+    (Mistake::AckUnsynced, "acked", 0),
+    (Mistake::ConfirmsUnsynced, "acked", 0),
+    (Mistake::ApplyLooksAround, "one_state", 1),
+    (Mistake::LeadsEarly, "one_content", 5),
+    (Mistake::VoteRecycled, "no_amnesia", 0),
+    (Mistake::SnapshotEarly, "one_state", 3),
+    (Mistake::LeaderStays, "liveness", 3),
+    (Mistake::CommitUnlogged, "no_amnesia", 3),
+    (Mistake::OldRegistry, "no_unproven_delete", 43),
 ];
 
 #[test]
@@ -88,7 +89,7 @@ fn a_failing_plan_is_reduced_to_what_it_takes() {
 #[test]
 fn every_mistake_of_a_replica_is_noticed() {
     let only = std::env::var("GUST_MISTAKE").ok();
-    let is_missed = |(mistake, invariant): &(Mistake, &str)| {
+    let is_missed = |(mistake, invariant, first): &(Mistake, &str, u64)| {
         let is_caught = |seed: u64| {
             let Err(violation) = run(&Plan::draw(seed), Some(*mistake), false) else {
                 return false;
@@ -97,7 +98,7 @@ fn every_mistake_of_a_replica_is_noticed() {
             violation.invariant == *invariant
         };
         only.as_ref().is_none_or(|name| *name == format!("{mistake:?}"))
-            && !seeds(0..300).0.any(is_caught)
+            && !(*first..first + 600).any(is_caught)
     };
     let missed: Vec<_> = MISTAKES.into_iter().filter(is_missed).collect();
     assert!(missed.is_empty(), "{missed:?}");

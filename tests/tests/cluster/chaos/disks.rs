@@ -74,15 +74,14 @@ fn the_log_of_one_server_and_the_messages_of_another_rot() {
         // After a kill the messages are in the log, after a stop in blocks.
         rig.servers[1].kill().unwrap();
         rig.servers[2].stop().unwrap();
-        for (at, kind, harm) in [(1, "wal", Harm::Flip), (2, "blk", Harm::Cut)] {
+        for (at, kind) in [(1, "wal"), (2, "blk")] {
             let all = files(&rig.servers[at].store);
             let is_meant = |path: &&PathBuf| path.extension().is_some_and(|e| e == kind);
-            damage(all.iter().find(is_meant).unwrap(), harm, 70);
+            // A flipped bit might hit something that nobody needs.
+            damage(all.iter().find(is_meant).unwrap(), Harm::Cut, 50);
         }
         for at in [1, 2] {
             rig.servers[at].launch().unwrap();
-        }
-        for at in [1, 2] {
             rig.doctor_finds(0, &["damage", "replica_replacing"], Some(at)).await;
         }
         rig.verify().await;
