@@ -17,20 +17,20 @@ const MESSAGES: u64 = 50_000;
 /// A way of messages through the server.
 struct HotPath {
     name: &'static str,
-    /// Instructions a message may take in an optimised x86-64 build: a fifth more than it
+    /// Instructions a message may take in the x86-64 release: a fifth more than it
     /// took when the budget was set. Lower it with each gain.
     budget: u64,
     run: fn(&mut Client) -> Result<()>,
 }
 
 const PATHS: &[HotPath] = &[
-    HotPath { name: "publish to nobody", budget: 0, run: |c| fan(c, 0, "", 0) },
-    HotPath { name: "one subscriber", budget: 0, run: |c| fan(c, 1, "", 1) },
-    HotPath { name: "ten subscribers", budget: 0, run: |c| fan(c, 10, "", 10) },
-    HotPath { name: "queue group of five", budget: 0, run: |c| fan(c, 5, "q", 1) },
-    HotPath { name: "store", budget: 0, run: store },
-    HotPath { name: "store, fetch and ack", budget: 0, run: store_and_fetch },
-    HotPath { name: "direct get", budget: 0, run: direct_get },
+    HotPath { name: "publish to nobody", budget: 970, run: |c| fan(c, 0, "", 0) },
+    HotPath { name: "one subscriber", budget: 1_750, run: |c| fan(c, 1, "", 1) },
+    HotPath { name: "ten subscribers", budget: 8_200, run: |c| fan(c, 10, "", 10) },
+    HotPath { name: "queue group of five", budget: 1_850, run: |c| fan(c, 5, "q", 1) },
+    HotPath { name: "store", budget: 13_600, run: store },
+    HotPath { name: "store, fetch and ack", budget: 28_800, run: store_and_fetch },
+    HotPath { name: "direct get", budget: 23_300, run: direct_get },
 ];
 
 /// Prints what each path takes; fails if one is over its budget.
