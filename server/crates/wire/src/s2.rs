@@ -110,10 +110,18 @@ impl Encoder {
             let [a, b, c, _] = ((bytes.len() + CRC) as u32).to_le_bytes();
             out.reserve(HEADER + CRC + bytes.len());
             out.extend_from_slice(&[kind, a, b, c]);
-            out.extend_from_slice(&minlz::crc::crc(block).to_le_bytes());
+            out.extend_from_slice(&checksum(block));
             out.extend_from_slice(bytes);
         }
     }
+}
+
+/// The masked CRC-32C of a chunk, 16 bytes at a step. That of minlz takes one, which was half of
+/// the work for a message over a leafnode connection.
+fn checksum(block: &[u8]) -> [u8; CRC] {
+    type Sliced = crc::Crc<u32, crc::Table<16>>;
+    static CASTAGNOLI: Sliced = Sliced::new(&crc::CRC_32_ISCSI);
+    CASTAGNOLI.checksum(block).rotate_right(15).wrapping_add(0xa282_ead8).to_le_bytes()
 }
 
 /// Why a stream cannot be read on, and where.
@@ -308,7 +316,7 @@ impl Decoder {
         let decoded = kind == TYPE_PLAIN || minlz::s2::decode_into(block, data) == Ok(size);
         let cause = if !decoded {
             Some(S2Cause::BadBlock)
-        } else if minlz::crc::crc(block).to_le_bytes() != *crc {
+        } else if checksum(block) != *crc {
             Some(S2Cause::BadCrc)
         } else {
             None
