@@ -64,6 +64,7 @@ impl GatewayOptions {
             pool_size: 1,
             ping_interval_ns: ping_interval_ns.min(MAX_PING_INTERVAL_NS),
             write_deadline_ns: self.write_deadline_ns,
+            write_timeout: self.write_timeout,
             ..ClusterOptions::default()
         }
     }

@@ -1,7 +1,6 @@
 //! Options that are read and checked but do nothing in this version.
 
 use super::Options;
-use super::cluster::WriteTimeout;
 
 impl Options {
     /// Names of configured features that are not active yet and that nobody misses who
@@ -19,7 +18,6 @@ impl Options {
                 "extension_hint: will_extend",
                 self.jetstream.extension_hint.eq_ignore_ascii_case("will_extend"),
             ),
-            ("leafnodes.write_timeout: close", self.leafnodes.write_timeout == WriteTimeout::Close),
         ];
         features.iter().filter(|(_, used)| *used).map(|(name, _)| (*name).to_owned()).collect()
     }

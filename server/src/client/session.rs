@@ -418,10 +418,11 @@ impl Session {
             return Err(CloseReason::AuthenticationTimeout);
         }
         self.expire(now)?;
-        if let Some(since) = self.client.out.blocked_since()
-            && since.elapsed().as_nanos() as i64
-                > self.shard.server.write_deadline(self.client.kind())
-        {
+        let policy = match self.client.leafnode {
+            true => options.leafnodes.write_timeout,
+            false => options.limits.write_timeout,
+        };
+        if self.client.out.is_late(self.shard.server.write_deadline(self.client.kind()), policy) {
             if let Some(account) = &self.account {
                 self.shard.server.slow_consumer(
                     account,

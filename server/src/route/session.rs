@@ -177,7 +177,7 @@ impl Session {
                 if link.out.flush(true) == Flushed::Failed {
                     return Err(CloseReason::WriteError);
                 }
-                return Ok(());
+                return self.on_timer();
             }
             r = self.inbound.readable(), if reads => r.map_err(|_| CloseReason::ReadError)?,
             () = tokio::time::sleep(LOOK), if blocked || is_control => return self.on_timer(),
@@ -422,17 +422,22 @@ impl Session {
         }
     }
 
+    /// In ns.
+    fn write_deadline(&self) -> i64 {
+        match self.routes.options.load().write_deadline_ns {
+            own @ 1.. => own,
+            _ => self.shard.server.options.load().limits.write_deadline_ns,
+        }
+    }
+
     fn on_timer(&mut self) -> Result<(), CloseReason> {
         let now = clock::now();
         let options = self.shard.server.options.load();
         let (cluster, limits) = (self.routes.options.load(), &options.limits);
         let or = |own: i64, all: i64| if own > 0 { own } else { all };
-        let deadline = or(cluster.write_deadline_ns, limits.write_deadline_ns);
-        if let Some(since) = self.link.out.blocked_since()
-            && since.elapsed().as_nanos() as i64 > deadline
-        {
+        if self.link.out.is_late(self.write_deadline(), cluster.write_timeout) {
             tracing::error!(
-                "{} - rid:{} - {} is slow: it took nothing for the write_deadline",
+                "{} - rid:{} - {} is slow: it did not take what waits within the write_deadline",
                 self.link.addr,
                 self.link.rid,
                 self.link.kind()

@@ -15,6 +15,7 @@
 use crate::codec::{Codec, WriteEnd, Wrote};
 use crate::reason::CloseReason;
 use bytes::Bytes;
+use gust_config::options::cluster::WriteTimeout;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -100,6 +101,8 @@ struct Queue {
     writing: bool,
     /// The owner waits for the socket; nobody else may write.
     blocked_since: Option<Instant>,
+    /// While it is blocked: a time, and how many of the bytes that waited then still do.
+    owed: Option<(Instant, usize)>,
     closed: bool,
     messages: u64,
     message_bytes: u64,
@@ -197,6 +200,16 @@ impl Outbound {
     #[inline]
     pub fn blocked_since(&self) -> Option<Instant> {
         self.queue.lock().blocked_since
+    }
+
+    /// Whether the write `deadline` (ns) has passed: the socket took nothing in that time, or with
+    /// [`WriteTimeout::Close`] not all that waited.
+    pub fn is_late(&self, deadline: i64, policy: WriteTimeout) -> bool {
+        let q = self.queue.lock();
+        let owed = q.owed.filter(|_| policy == WriteTimeout::Close);
+        let since =
+            q.blocked_since.map(|blocked| owed.map_or(blocked, |(since, _)| since.min(blocked)));
+        since.is_some_and(|since| since.elapsed().as_nanos() as i64 > deadline)
     }
 
     /// Queues protocol bytes written by `encode`.
@@ -339,6 +352,10 @@ impl Outbound {
                 }
                 WriteEnd::Blocked => {
                     q.raw |= codec.is_some();
+                    q.owed = Some(match q.blocked_since.and(q.owed) {
+                        Some((since, left)) if left > wrote.taken => (since, left - wrote.taken),
+                        _ => (Instant::now(), q.bytes),
+                    });
                     if wrote.progress || q.blocked_since.is_none() {
                         q.blocked_since = Some(Instant::now());
                     }
