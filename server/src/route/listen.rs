@@ -4,11 +4,11 @@ use super::opening::{Failed, Opening};
 use super::peer::Peer;
 use super::session;
 use super::{Routes, dial, news, traffic};
-use crate::clock;
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::shard::mailbox::Mail;
 use crate::tls::RouteTls;
+use crate::{clock, handles};
 use bytes::Bytes;
 use gust_account::certificate::CertificateNames;
 use gust_account::decision::Secret;
@@ -86,7 +86,9 @@ async fn accept(server: Arc<Server>, routes: Arc<Routes>, listener: std::net::Tc
     let (mut next, mut refused) = (0, Seldom::default());
     let places = Arc::new(tokio::sync::Semaphore::new(STRANGERS));
     while let Ok(place) = places.clone().acquire_owned().await {
-        match listener.accept().await {
+        // The streams here need their routes as much as their files, but no gateway.
+        let spare = |socket| if routes.is_gateway { handles::spare(socket) } else { Ok(socket) };
+        match listener.accept().await.and_then(|(socket, addr)| Ok((spare(socket)?, addr))) {
             Ok((socket, addr)) => {
                 let Ok(socket) = socket.into_std() else { continue };
                 let routes = routes.clone();
@@ -104,7 +106,7 @@ async fn accept(server: Arc<Server>, routes: Arc<Routes>, listener: std::net::Tc
             Err(e) => {
                 // Out of file descriptors, most likely: wait, do not spin.
                 if let Some(n) = refused.happened() {
-                    tracing::error!("accepting a route: {e}{}", times(n));
+                    tracing::error!("accepting at the {} port: {e}{}", routes.words().1, times(n));
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

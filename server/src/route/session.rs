@@ -86,6 +86,12 @@ pub fn start(shard: &Rc<Shard>, peer: Arc<Peer>, link: Arc<Link>, inbound: Inbou
         pinged: 0,
         deadline: i64::MAX,
     };
+    if routes.is_gateway {
+        // Until a cut is noticed, the work of queue groups goes there and not to the next cluster.
+        // Pings take up to 45 s for that.
+        let ms = (session.write_deadline() / 1_000_000).try_into().unwrap_or(0);
+        let _ = rustix::net::sockopt::set_tcp_user_timeout(session.inbound.socket(), ms);
+    }
     tokio::task::spawn_local(session.run());
 }
 
