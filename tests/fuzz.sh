@@ -92,6 +92,9 @@ seeds() {
   printf 'HTTP/1.1 101 x\r\nNats-No-Masking: true\r\n\r\n' | seed leafnode 2
   printf '\377\6\0\0S2sTwO\0\10\0\0\0\0\0\0\2\4hi' | seed leafnode 3
   printf '{"verbose":false,"lang":"go"}' | seed route_handshake 2
+  printf '{"server_id":"B","cluster":"C2","port":7222,"gust":{"proto":[1,1],"pool_size":1,"gateway":{"is_this":true,"port":7222,"advertised":"h:1","domain":"d2"}}}' |
+    seed route_handshake 3
+  printf '%s' '{"server_id":"B","cluster":"C\r\n","gust":{"proto":[1,1]}}' | seed route_handshake 4
   # interest in a.* with a queue; a message to it; a list of servers
   printf '\11\1\0\0\0\0\1\0\0\0\2\0\0\0\3\0\1\0a.*q' | seed route_frames 1
   printf '\12\1\0\0\0\1\1\0\0\0\3\0\1\0\0\0\0\0\1\0qa.brhi' | seed route_frames 2

@@ -3,8 +3,9 @@
 use gust_cluster::forward::{Answer, Forward};
 use gust_cluster::found::{Found, Join};
 use gust_cluster::frame::{self, Beat, Interest, Kind, Next, Phase};
+use gust_cluster::gateway::{Gateway, explain};
 use gust_cluster::group::{Messages, Seats};
-use gust_cluster::hello::{About, Connect, Info};
+use gust_cluster::hello::{About, ClusterName, Connect, Gust, Info, Refusal, channels};
 use gust_cluster::mesh::{Mesh, Peers, Rules};
 use gust_cluster::msg::Msg;
 use gust_cluster::status::Status;
@@ -16,28 +17,40 @@ use std::collections::BTreeSet;
 /// Most bytes of a body.
 const MOST: usize = 1 << 20;
 
-/// A line of the handshake, read by both sides.
+/// A line of the handshake, read by both sides of a route and of a gateway.
 pub fn route_handshake(data: &[u8]) {
-    let ours = About { server_id: "A".into(), server_name: "n1".into(), ..About::default() };
-    for word in [&b""[..], b"INFO ", b"CONNECT "] {
-        let line = [word, data].concat();
-        let peer = match Info::read(&line, &ours) {
-            Ok(info) => info.about,
-            Err(refusal) => {
-                assert!(refusal.err().is_none_or(|words| !words.contains(['\r', '\n'])));
-                match Connect::read(&line, &ours) {
-                    Ok(connect) => connect.about,
-                    Err(_) => continue,
-                }
-            }
+    for is_this in [false, true] {
+        let gateway = Some(Gateway { is_this, domain: "d1".into(), ..Gateway::default() });
+        let ours = About {
+            server_id: "A".into(),
+            server_name: "n1".into(),
+            cluster: ClusterName { name: "C1".into(), dynamic: false },
+            gust: Some(Gust { gateway, ..Gust::default() }),
+            ..About::default()
         };
-        match ours.fits(&peer) {
-            Ok(_) => assert_ne!(peer.server_id, ours.server_id),
-            Err(refusal) => {
-                assert!(refusal.err().is_none_or(|words| !words.contains(['\r', '\n'])));
+        for word in [&b""[..], b"INFO ", b"CONNECT "] {
+            let line = [word, data].concat();
+            let info = Info::read(&line, &ours).map(|info| info.about);
+            for peer in [info, Connect::read(&line, &ours).map(|connect| connect.about)] {
+                if let Err(refusal) = peer.and_then(|peer| meet(&ours, peer)) {
+                    assert!(refusal.err().is_none_or(|words| !words.contains(['\r', '\n'])));
+                    assert!(!explain(&refusal).is_empty());
+                }
             }
         }
     }
+}
+
+fn meet(ours: &About, peer: About) -> Result<(), Refusal> {
+    assert_eq!(ours.fits(&peer)?, ours.cluster);
+    assert_ne!(peer.server_id, ours.server_id);
+    assert_eq!(peer.as_gateway().is_some(), ours.as_gateway().is_some());
+    if let Some((theirs, own)) = peer.as_gateway().zip(ours.as_gateway()) {
+        assert!(theirs.domain != own.domain && peer.cluster.name != ours.cluster.name);
+    }
+    assert_eq!(channels(ours, &peer), channels(&peer, ours));
+    Mesh::new("A", Rules::default()).joined(peer, "::1", false);
+    Ok(())
 }
 
 /// Frames behind it. If the first byte is the number of a kind, the rest is taken as the body

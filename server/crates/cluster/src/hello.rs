@@ -327,7 +327,7 @@ impl Refusal {
 
     /// The words for the peer, as in `-ERR '…'`; `None`: silence.
     pub fn err(&self) -> Option<String> {
-        Some(match self {
+        let words = match self {
             Refusal::Myself | Refusal::ClientPort { .. } | Refusal::Refused(_) => return None,
             Refusal::Client { .. } => "attempted to connect to route port".to_owned(),
             Refusal::Login { .. } => LOGIN.to_owned(),
@@ -338,8 +338,9 @@ impl Refusal {
             Refusal::ServerName { .. } => "Duplicate Server Name".to_owned(),
             Refusal::Duplicate { .. } => "Duplicate Route".to_owned(),
             Refusal::Stranger(_) => "Unknown Protocol Operation".to_owned(),
-            other => other.to_string().replace(['\'', '\r', '\n'], " "),
-        })
+            other => other.to_string(),
+        };
+        Some(words.replace(['\'', '\r', '\n'], " "))
     }
 }
 
