@@ -33,14 +33,19 @@ def partition(w):
     origin = {"name": "LOG", "external": {"api": f"$JS.{there}.API"}}
     create(ours, here, "COPY", mirror=origin, num_replicas=len(servers))
     publish = lambda: theirs.request("log", "x" * 100).json()["seq"]
-    copy = lambda: api(ours, here, "STREAM.INFO.COPY")
+
+    def copy():
+        info = api(ours, here, "STREAM.INFO.COPY")
+        assert info["mirror"]["lag"] or info["mirror"]["active"] <= 1.25e9, "no lag without heartbeats"
+        return info
+
     wait(lambda: theirs.request("log").data and copy()["state"]["messages"], "the mirror runs")
 
     rules = [f"pref 1 {end} {hub.leaf_port} blackhole" for hub in hubs for end in ("sport", "dport")]
     for rule in rules:
         ip(f"rule add {rule}")
     end = time.monotonic() + CUT
-    wait(lambda: publish() and not any(map(leafs, servers)) and copy()["mirror"]["lag"], "the cut is noticed")
+    wait(lambda: publish() and copy()["mirror"]["lag"] and not any(map(leafs, servers)), "the cut is noticed")
     while publish() and time.monotonic() < end:
         assert copy()["mirror"]["lag"] > 0
         time.sleep(0.02)

@@ -87,8 +87,9 @@ async fn a_mirror_that_is_cut_off_says_so_and_its_messages_are_kept_for_it() {
     let is_over = |names: &Value| !names["consumers"].to_string().contains("\"T\"");
     ask(&above, "$JS.API.CONSUMER.NAMES.S", Value::Null, is_over).await;
     reload(&mut edges[0], &config("one", ""));
-    let info = stream(&one, |info| info["state"]["messages"] == 10).await;
-    assert!(info["mirror"]["lag"] == 0 && info["mirror"]["error"].is_null(), "{info}");
+    let info =
+        stream(&one, |info| info["state"]["messages"] == 10 && info["mirror"]["lag"] == 0).await;
+    assert!(info["mirror"]["error"].is_null(), "{info}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,6 +31,8 @@ use std::collections::VecDeque;
 
 /// Silence after which an origin counts as stalled: it sends a heartbeat a second.
 const STALLED: Nanos = 4 * SECOND;
+/// Silence after which a heartbeat is missing, so that the last lag may no longer be true.
+const OVERDUE: Nanos = SOURCE_HEARTBEAT * 5 / 4;
 /// How long an answer to the first request for a consumer is waited for.
 const FIRST_ANSWER: Nanos = SECOND;
 /// Pauses before asking again: both ends of a local source start together, so the
@@ -379,8 +381,9 @@ impl Origin {
 
     /// Messages of the origin that are not stored here. While another domain cannot tell, that is
     /// at least 1: nobody is to take the copy for complete.
-    pub fn lag(&self) -> u64 {
-        let tells = matches!(self.phase, Phase::Running { answer: None, .. });
+    pub fn lag(&self, now: Nanos) -> u64 {
+        let tells = matches!(self.phase, Phase::Running { answer: None, .. })
+            && self.active(now) <= OVERDUE;
         (self.lag + self.held.len() as u64).max((!tells && self.conf.is_in_other_domain()).into())
     }
 

@@ -219,7 +219,7 @@ impl Stream {
         SourceInfo {
             name: conf.name.clone(),
             external: conf.external.clone(),
-            lag: live.map_or(conf.is_in_other_domain().into(), Origin::lag),
+            lag: live.map_or(conf.is_in_other_domain().into(), |o| o.lag(now)),
             seq: match self.rules.config.mirror {
                 Some(_) => 0,
                 None => self.progress.get(&conf.index_name()).map_or(0, |at| at.0),
