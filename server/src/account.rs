@@ -225,7 +225,9 @@ impl AccountState {
     /// Tells the other servers that a subscription came or went, if they need to know.
     fn announce(&self, leafs: Option<&mut Leafs>, sub: &Subscription, by: i64) {
         if let Some(leafs) = leafs {
-            leafs.count(&sub.subject, &sub.queue, sub.source(), by);
+            let was_hidden = by < 0 && leafs.hidden.remove(&sub.id);
+            let source = if was_hidden { Source::Cluster } else { sub.source() };
+            leafs.count(&sub.subject, &sub.queue, source, by);
         }
         let Some(told) = self.told.as_ref().filter(|_| sub.is_announced()) else { return };
         let of_leaf = match sub.source() {

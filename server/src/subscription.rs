@@ -187,7 +187,12 @@ impl Subscription {
 
     /// As what it is counted for leafnode connections,
     pub fn source(&self) -> Source<'_> {
-        self.leaf().map_or(Source::Here, LeafInterest::source)
+        match &self.target {
+            Target::Leaf(leaf) => leaf.source(),
+            // A hub would send its publishes to the old leader and to the new one.
+            Target::Receiver(to) if to.gates() == Some(&StreamCall::Publish) => Source::Cluster,
+            _ => Source::Here,
+        }
     }
 
     /// and for how many.

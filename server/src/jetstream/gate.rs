@@ -6,6 +6,9 @@
 //! ([`gust_cluster::msg::Gated`]). All that is said of gates takes the account's way, and so has
 //! its place among the messages and the interest.
 //!
+//! A hub sends its messages to each server that wants them, so no gate can keep those. The leader
+//! withdraws the stream's subjects from its hubs first, and takes what is on its way until they know.
+//!
 //! Limits: what waits counts in the [backlog](super::backlog); after [`PATIENCE`] it goes to who
 //! is thought to lead, or is answered with 503.
 
@@ -13,6 +16,7 @@ use super::api::refuse;
 use super::shell::{self, Io, Member};
 use crate::account::AccountState;
 use crate::deliver::{Delivered, Hand, Message, Origin, OwnedMessage, Receiver};
+use crate::leafnode::link::Link;
 use crate::route::link::Way;
 use crate::route::traffic;
 use crate::server::Server;
@@ -22,6 +26,8 @@ use crate::subscription::{Subscription, Target};
 use bytes::Bytes;
 use gust_cluster::forward::{Call, Forward, GATES};
 use gust_cluster::plan::Receivers;
+use gust_interest::MatchResult;
+use gust_leafnode::Role;
 use gust_node::call::NO_RESPONDERS;
 use gust_node::engine::Input;
 use gust_node::subjects::DIRECT_GROUP;
@@ -30,9 +36,13 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// Longer than a hand-over that fails at each step.
 const PATIENCE: Duration = Duration::from_secs(8);
+
+/// How long hubs are waited for: less than the leader waits for gates.
+const HUBS: Duration = Duration::from_secs(2);
 
 /// Most groups in [`Opened`]. Full: it begins anew, for only the last seconds matter.
 const MAX_OPENED: usize = 1 << 16;
@@ -53,6 +63,33 @@ struct Closed {
     term: u64,
     gate: Arc<Mutex<Gate>>,
     subs: Vec<Arc<Subscription>>,
+    /// Those of the stream that hubs take for ended.
+    hidden: Vec<Arc<Subscription>>,
+}
+
+impl Closed {
+    /// Has hubs send no more publishes for the stream `group` here; says when their last have come.
+    fn stop_hubs(&mut self, account: &AccountState, group: u64) -> Vec<oneshot::Receiver<()>> {
+        let mut leafs = account.leafs.lock();
+        let Some(leafs) = &mut *leafs else { return Vec::new() };
+        let stores = |sub: &Arc<Subscription>| match &sub.target {
+            Target::Stream { group: of, call, .. } => *of == group && *call == StreamCall::Publish,
+            _ => false,
+        };
+        for entrance in &self.subs {
+            let mut found = MatchResult::default();
+            account.interest.read().matches(&entrance.subject, &mut found);
+            for sub in found.plain.iter().filter(|sub| stores(sub)) {
+                leafs.hide(sub);
+                self.hidden.push(sub.clone());
+            }
+        }
+        let hubs = leafs.told.listeners().filter(|link| link.view.role == Role::Spoke);
+        let sends = |link: &&Arc<Link>| {
+            self.hidden.iter().any(|sub| link.border.announces(&sub.subject, b""))
+        };
+        hubs.filter(sends).map(|link| link.round_trip()).collect()
+    }
 }
 
 #[derive(Debug)]
@@ -273,7 +310,12 @@ impl Shard {
                 account.listen(&sub);
                 sub
             };
-            Closed { term, subs: subjects.into_iter().map(subscribe).collect(), gate }
+            Closed {
+                term,
+                subs: subjects.into_iter().map(subscribe).collect(),
+                gate,
+                hidden: Vec::new(),
+            }
         };
         let mut gates = server.extensions.get::<Gates>().0.lock();
         if server.extensions.get::<Opened>().0.lock().get(&group).is_some_and(|at| *at > term) {
@@ -281,17 +323,17 @@ impl Shard {
         }
         let closed = gates.entry(group).or_insert_with(close);
         closed.term = closed.term.max(term);
+        let hubs = closed.stop_hubs(account, group);
         drop(gates);
         let answer = Forward { ticket, ..word(Call::Fenced, group, term) };
         let fence = Arc::new(Fence { server: server.clone(), leader, answer });
-        for shard in 0..server.shard_count() {
-            // By way of the stream's shard: behind what each of them has for a leader here.
-            let (fence, to) = (fence.clone(), shell::shard_of(server, group));
-            let pass_on = move |s: &Shard| s.mail(to, Mail::Call(Box::new(|_| drop(fence))));
-            self.mail(shard, Mail::Call(Box::new(pass_on)));
-        }
         let (Some(shard), account) = (self.this(), account.clone()) else { return };
         tokio::task::spawn_local(async move {
+            let end = tokio::time::Instant::now() + HUBS;
+            for hub in hubs {
+                let _ = tokio::time::timeout_at(end, hub).await;
+            }
+            shard.pass_around(fence);
             tokio::time::sleep(PATIENCE).await;
             let leader = shard.server.jetstream.get().and_then(|js| {
                 let home = js.assets.home_of(group, &js.assets.get(group)?.members, &js.there());
@@ -299,6 +341,15 @@ impl Shard {
             });
             shard.open_gate(&account, group, term.saturating_add(1), leader);
         });
+    }
+
+    fn pass_around(&self, fence: Arc<Fence>) {
+        for shard in 0..self.server.shard_count() {
+            // By way of the stream's shard: behind what each of them has for a leader here.
+            let (fence, to) = (fence.clone(), shell::shard_of(&self.server, fence.answer.group));
+            let pass_on = move |s: &Shard| s.mail(to, Mail::Call(Box::new(|_| drop(fence))));
+            self.mail(shard, Mail::Call(Box::new(pass_on)));
+        }
     }
 
     /// Opens the gate of `group` if it was closed before `term`.
@@ -329,6 +380,9 @@ impl Shard {
         drop(gate);
         for sub in &closed.subs {
             account.unlisten(sub);
+        }
+        if let Some(leafs) = &mut *account.leafs.lock() {
+            closed.hidden.iter().for_each(|sub| leafs.show(sub));
         }
         gates.remove(&group);
         drop(gates);

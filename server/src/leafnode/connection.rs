@@ -109,6 +109,7 @@ impl Protocol for Connection {
     fn ended(&mut self, session: &Session, reason: CloseReason) {
         if let Some(joined) = self.joined.take() {
             interest::leave(&joined.account, &joined.link);
+            joined.link.pinged.lock().clear();
             tracing::info!("{} - Leafnode connection closed: {reason}", session.client.label());
         }
         if let Some(dialed) = self.dialed.take() {
@@ -231,6 +232,7 @@ impl Connection {
                 Op::Ping => session.send(|out| out.extend_from_slice(b"PONG\r\n")),
                 Op::Pong => {
                     session.ponged();
+                    drop(link.pinged.lock().pop_front());
                     link.compression.tune(session.client.rtt.load(Relaxed));
                 }
                 Op::Info(json) => {
@@ -307,6 +309,7 @@ fn accepted(
         compression,
         max_payload: usize::MAX,
         told_too_large: false.into(),
+        pinged: Default::default(),
     })
 }
 
@@ -339,6 +342,7 @@ fn dialed(
             .filter(|n| *n > 0)
             .unwrap_or(usize::MAX),
         told_too_large: false.into(),
+        pinged: Default::default(),
     })
 }
 

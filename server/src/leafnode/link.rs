@@ -4,6 +4,7 @@
 use super::framing::Compression;
 use crate::client::{Client, signal};
 use crate::route::link::Way;
+use crate::subscription::Subscription;
 use gust_account::exchange::StreamImport;
 use gust_edge::outbound::Pushed;
 use gust_edge::reason::CloseReason;
@@ -13,8 +14,11 @@ use gust_leafnode::border::Border;
 use gust_leafnode::hello::Refusal;
 use gust_leafnode::op::put_interest;
 use gust_leafnode::told::{Source, Told, View};
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32};
+use tokio::sync::oneshot;
 
 /// See the module documentation. Its terms never change: it is made anew if they do.
 #[derive(Debug)]
@@ -37,6 +41,8 @@ pub struct Link {
     pub max_payload: usize,
     /// The log knows that such a message was left out.
     pub told_too_large: AtomicBool,
+    /// Who waits for a PONG, in the order of their PINGs: one for each hand-over.
+    pub pinged: Mutex<VecDeque<oneshot::Sender<()>>>,
 }
 
 impl Link {
@@ -53,7 +59,20 @@ impl Link {
         if !self.border.announces(one.subject, one.queue) {
             return;
         }
-        match self.client.out.push(|out| put_interest(out, one)) {
+        self.say(|out| put_interest(out, one));
+    }
+
+    /// Resolves when all has come that the other side sent before it knew what it was told so far.
+    pub fn round_trip(&self) -> oneshot::Receiver<()> {
+        let (tx, rx) = oneshot::channel();
+        let mut pinged = self.pinged.lock();
+        pinged.push_back(tx);
+        self.say(|out| out.extend_from_slice(b"PING\r\n"));
+        rx
+    }
+
+    fn say(&self, encode: impl FnOnce(&mut Vec<u8>)) {
+        match self.client.out.push(encode) {
             Pushed::MustFlush | Pushed::MayHold => self.client.signal(signal::PROTOCOL),
             Pushed::Overflow => self.client.close(CloseReason::SlowConsumerPendingBytes),
             Pushed::Queued | Pushed::Closed => {}
@@ -117,6 +136,8 @@ pub struct Leafs {
     pub probe: String,
     /// What it takes without a subscription: subject, queue, and as what that is counted.
     pub standing: Vec<(Vec<u8>, &'static [u8], Source<'static>)>,
+    /// Ids of the subscriptions that are [hidden](Leafs::hide) from hubs.
+    pub hidden: BTreeSet<u64>,
 }
 
 impl Leafs {
@@ -128,6 +149,22 @@ impl Leafs {
         }
         for link in self.told.listeners().filter(|link| link.view.origin.as_bytes() == origin) {
             link.dismiss(&Refusal::Loop(account.to_owned()), CloseReason::ProtocolViolation);
+        }
+    }
+
+    /// Tells hubs that a subscription of this server has ended, although it takes messages yet.
+    pub fn hide(&mut self, sub: &Subscription) {
+        if self.hidden.insert(sub.id) {
+            self.count(&sub.subject, &sub.queue, Source::Cluster, 1);
+            self.count(&sub.subject, &sub.queue, Source::Here, -1);
+        }
+    }
+
+    /// Takes that back, unless it has ended since.
+    pub fn show(&mut self, sub: &Subscription) {
+        if self.hidden.remove(&sub.id) {
+            self.count(&sub.subject, &sub.queue, Source::Here, 1);
+            self.count(&sub.subject, &sub.queue, Source::Cluster, -1);
         }
     }
 

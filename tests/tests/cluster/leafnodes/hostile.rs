@@ -17,10 +17,10 @@ accounts {
 const PATIENT: &str = "authorization { timeout: 60 }";
 const LOGIN: &str = "CONNECT {\"user\":\"l\",\"pass\":\"l\",\"name\":\"x\",\"cluster\":\"x\"}\r\n";
 
-struct Raw(BufReader<TcpStream>);
+pub struct Raw(pub BufReader<TcpStream>);
 
 impl Raw {
-    fn say(port: u16, text: &str) -> Raw {
+    pub fn say(port: u16, text: &str) -> Raw {
         let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
         socket.write_all(text.as_bytes()).unwrap();
@@ -28,7 +28,7 @@ impl Raw {
     }
 
     /// All that comes up to `end`.
-    fn until(&mut self, end: &str) -> String {
+    pub fn until(&mut self, end: &str) -> String {
         let mut text = String::new();
         while !text.contains(end) {
             assert!(self.0.read_line(&mut text).unwrap() > 0, "{end:?} is not in {text}");

@@ -1,9 +1,11 @@
 //! JetStream from one domain to another.
 
-use super::{hub, leafs, reload, remotes};
+use super::hostile::Raw;
+use super::{hub, hub_config, leafs, reload, remotes};
 use crate::world::{Cluster, DEADLINE, connect, free_ports, server, within};
 use async_nats::Client;
 use serde_json::{Value, json};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 /// Asks until the answer is no error and `fits`.
@@ -115,4 +117,32 @@ async fn a_server_that_has_lost_the_hub_lets_another_one_lead() {
     hub.kill().unwrap();
     leafs(&edge.servers[other], 0);
     ask(&below, "s", Value::Null, |ack| ack["stream"] == "S").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_hands_over_takes_what_a_hub_has_under_way() {
+    let ports = free_ports(3);
+    let config = |n: usize| {
+        hub_config(ports[n], "authorization { timeout: 60 }", "jetstream { domain: edge }")
+    };
+    let edge = Cluster::of(&[&config(0), &config(1), &config(2)]);
+    let below = edge.client(0).await;
+    create(&below, "edge", json!({ "name": "S", "subjects": ["s.*.>"], "num_replicas": 3 })).await;
+    ask(&below, "s.a.b", Value::Null, |_| true).await;
+    let leader = |info: &Value| (0..3).find(|n| info["cluster"]["leader"] == format!("n{}", n + 1));
+    let login = "CONNECT {\"name\":\"hub\",\"is_hub\":true}\r\nLS+ acks\r\nPONG\r\nPING\r\n";
+    let mut links: Vec<_> = ports.iter().map(|port| Raw::say(*port, login)).collect();
+    links.iter_mut().for_each(|link| drop(link.until("PONG")));
+    let old = leader(&stream(&below, |info| leader(info).is_some()).await).unwrap();
+    below.publish_with_reply("$JS.API.STREAM.LEADER.STEPDOWN.S", "done", "".into()).await.unwrap();
+    links[old].until("LS- s.*.>");
+    links[old].until("PING");
+    links[old].0.get_mut().write_all(b"LMSG s.a.b acks 0\r\n\r\nPONG\r\n").unwrap();
+    links[old].until("\"seq\":");
+    let new =
+        leader(&stream(&below, |info| leader(info).is_some_and(|at| at != old)).await).unwrap();
+    links[new].until("LS+ s.*.>");
+    let third = &mut links[3 - old - new];
+    third.0.get_mut().write_all(b"PING\r\n").unwrap();
+    assert!(!third.until("PONG").contains("s.*.>"), "a gate asks the hub for a second copy");
 }
