@@ -67,7 +67,7 @@ impl Session {
             match stop {
                 Some(Stop::Login(next)) => pending = *next,
                 Some(Stop::Close(reason)) => return Err(reason),
-                Some(Stop::Incomplete(_) | Stop::Enough) | None => return Ok(()),
+                Some(Stop::Incomplete(_) | Stop::Enough | Stop::Crowded) | None => return Ok(()),
             }
         }
     }

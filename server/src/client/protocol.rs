@@ -3,6 +3,10 @@
 use super::session::{Session, Stop};
 use bytes::{Bytes, BytesMut};
 use gust_edge::reason::CloseReason;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// See [`Session::is_in_crowd`].
+const CROWD: i64 = 32;
 
 /// What a [`Session`] asks in the place of the client protocol.
 pub trait Protocol {
@@ -29,6 +33,11 @@ impl Session {
             self.with_other(|other, session| other.ended(session, reason));
             Box::pin(self.end(reason)).await;
         });
+    }
+
+    /// Whether its account has many leafnode connections, of which each hears the interest of all.
+    pub fn is_in_crowd(&self) -> bool {
+        self.account.as_ref().is_some_and(|a| a.leafnodes.load(Relaxed) > CROWD)
     }
 
     /// Calls the other protocol, if there is one.

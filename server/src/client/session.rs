@@ -122,6 +122,8 @@ pub enum Stop {
     Incomplete(usize),
     /// The rest has to wait until others had their turn.
     Enough,
+    /// The rest has to [stand in line](Shard::stand_in_line).
+    Crowded,
     /// Close now.
     Close(CloseReason),
     /// The login needs something that takes time.
@@ -244,7 +246,11 @@ impl Session {
     /// Waits for something to do and does it.
     async fn wait(&mut self) -> Result<(), CloseReason> {
         let client = self.client.clone();
-        self.signals(client.take_signals())?;
+        let bits = client.take_signals();
+        if bits == signal::PROTOCOL && self.is_in_crowd() {
+            Box::pin(self.shard.stand_in_line()).await;
+        }
+        self.signals(bits)?;
         let blocked = client.out.blocked_since().is_some();
         tokio::select! {
             // Signals first: what comes after a reload is judged by its rules.
@@ -344,6 +350,10 @@ impl Session {
                 Some(Stop::Enough) => {
                     // It costs more than what came before let expect.
                     self.shard.others_first().await;
+                    self.signals(self.client.take_signals())?;
+                }
+                Some(Stop::Crowded) => {
+                    Box::pin(self.shard.stand_in_line()).await;
                     self.signals(self.client.take_signals())?;
                 }
                 Some(Stop::Login(pending)) => {

@@ -69,6 +69,8 @@ pub struct Connection {
     dialed: Option<Box<Dialed>>,
     /// How far the other side was told of the interest that was there before it.
     untold: Option<Place>,
+    /// It comes from [`Stop::Crowded`].
+    has_waited: bool,
     /// The last that either side gave.
     refusal: Option<Refusal>,
 }
@@ -123,7 +125,7 @@ impl Connection {
     /// Behind the handshake.
     pub fn new(side: Side, compression: Compression) -> Self {
         let (hello, untold) = (Some((side, compression)), Some(Place::default()));
-        Self { hello, joined: None, dialed: None, untold, refusal: None }
+        Self { hello, joined: None, dialed: None, untold, has_waited: false, refusal: None }
     }
 
     /// Binds the session to its account, unless that was done.
@@ -199,6 +201,11 @@ impl Connection {
     ) -> Result<(usize, Option<Stop>), Refusal> {
         let Some(joined) = &self.joined else { return Ok((chunk.len(), None)) };
         let Incoming { link, account, .. } = joined;
+        let must_wait = !std::mem::take(&mut self.has_waited) && session.is_in_crowd();
+        if must_wait && self.untold.is_some() {
+            self.has_waited = true;
+            return Ok((0, Some(Stop::Crowded)));
+        }
         // Nothing goes there before its interest is read, so answers will find their way back.
         self.untold = self.untold.take().and_then(|after| interest::tell(account, link, after));
         if self.untold.is_some() {
@@ -218,6 +225,10 @@ impl Connection {
                 return Ok((used, Some(Stop::Enough)));
             }
             let (op, len) = match op::parse(rest, &limits) {
+                Ok(Parsed::Op(Op::Interest(_), _)) if must_wait => {
+                    self.has_waited = true;
+                    return Ok((used, Some(Stop::Crowded)));
+                }
                 Ok(Parsed::Op(op, len)) => (op, len),
                 Ok(Parsed::Incomplete(need)) => return Ok((used, Some(Stop::Incomplete(need)))),
                 Err(e) => return Ok((used, Some(Stop::Close(unreadable(session, e))))),

@@ -25,7 +25,7 @@ use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 mod flushes;
 pub mod mailbox;
@@ -41,6 +41,8 @@ const READ_BUF: usize = 160 * 1024;
 /// streams here keeps the others waiting for no longer than these take, about a
 /// millisecond.
 const MAILS: usize = 512;
+/// Sessions that leave [the line](Shard::stand_in_line) in one turn.
+const ABREAST: usize = 8;
 /// How long a stop waits for streams that are busy.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -66,6 +68,7 @@ pub struct Shard {
     pub handshakes: tokio::sync::Mutex<()>,
     /// Connection timers.
     pub timers: RefCell<Timers>,
+    line: Semaphore,
     read_buf: RefCell<BytesMut>,
     flushes: RefCell<Flushes<Arc<dyn Written>>>,
     /// Empty; kept for its memory.
@@ -91,6 +94,7 @@ impl Shard {
             scratch: RefCell::default(),
             handshakes: tokio::sync::Mutex::new(()),
             timers: RefCell::default(),
+            line: Semaphore::new(ABREAST),
             read_buf: RefCell::new(BytesMut::new()),
             flushes: RefCell::default(),
             flushing: RefCell::default(),
@@ -126,6 +130,13 @@ impl Shard {
     /// For a session that has more to do: lets everybody else have their turn before.
     pub async fn others_first(&self) {
         let _goes_on = self.goes_on();
+        tokio::task::yield_now().await;
+    }
+
+    /// For work that a crowd of sessions has at the same moment: everybody else waits for a few of
+    /// them, and not for all.
+    pub async fn stand_in_line(&self) {
+        let _place = self.line.acquire().await;
         tokio::task::yield_now().await;
     }
 

@@ -159,3 +159,16 @@ fn nobody_ends_the_connection_of_another() {
     let seen = victim.until("LMSG end");
     assert!(!seen.contains("victim") && !seen.contains(" odd"), "{seen}");
 }
+
+#[test]
+fn each_of_a_crowd_hears_of_all_others() {
+    let (_hub, port) = hub(PATIENT, "");
+    let join = |n| Raw::say(port, &format!("CONNECT {{\"name\":\"l{n}\"}}\r\nLS+ shop.{n}\r\n"));
+    let mut crowd: Vec<_> = (0..80).map(join).collect();
+    for leaf in &mut crowd {
+        let mut heard = std::collections::BTreeSet::new();
+        while heard.len() < 79 {
+            heard.insert(leaf.until("LS+ shop.").lines().last().unwrap().to_owned());
+        }
+    }
+}
