@@ -261,12 +261,14 @@ async fn main_loop(
             Err(e) => tracing::error!("writing ports file to {}: {e}", o.ports_file_dir),
         }
     }
-    let stop_accepting = move || accepting.iter().for_each(|a| a.abort());
+    let stop_accepting = || accepting.iter().for_each(|a| a.abort());
     let ended = signals::run(signals, server, log, stop_accepting).await;
     reload::keep_ports_file(server, None);
     if ended == signals::Ended::Shutdown {
         tracing::info!("Initiating Shutdown...");
+        stop_accepting();
         system::shutdown::shutdown(server).await;
+        crate::mqtt::close_all(server).await;
         jetstream::resign::resign(server).await;
     }
     Ok(())

@@ -19,4 +19,4 @@ mod streams;
 mod subscribe;
 mod takeover;
 
-pub use serve::begin;
+pub use serve::{begin, close_all};

@@ -9,6 +9,7 @@ use super::streams;
 use super::takeover::REFRESH;
 use crate::client::Client;
 use crate::client::session::{Opened, Session, open};
+use crate::server::Server;
 use crate::shard::Shard;
 use crate::{clock, protocol_log, stats};
 use bytes::Bytes;
@@ -31,6 +32,26 @@ const CONSUMER_SILENCE: Duration = Duration::from_nanos(3 * HEARTBEAT_NS as u64)
 /// Pause for a queue that is nearly full: the client's own while another thread writes it, or a
 /// receiver's.
 const STALL: Duration = Duration::from_millis(2);
+/// How long a stop waits for wills: their streams may have lost their quorum.
+const LAST_WILLS: Duration = Duration::from_secs(5);
+
+/// Ends all MQTT connections before a stop, while streams and other servers still take their wills.
+pub async fn close_all(server: &Server) {
+    let mut left = server.clients.all();
+    left.retain(|client| client.mqtt);
+    left.iter().for_each(|client| client.close(CloseReason::ServerShutdown));
+    let end = Instant::now() + LAST_WILLS;
+    while !left.is_empty() {
+        if Instant::now() >= end {
+            return tracing::warn!(
+                "{} MQTT connections still wait for their streams; their wills may be lost",
+                left.len()
+            );
+        }
+        sleep(Duration::from_millis(10)).await;
+        left.retain(|client| server.clients.get(client.cid).is_some());
+    }
+}
 
 /// Starts the task of a connection on which MQTT may begin.
 pub fn begin(shard: &Rc<Shard>, client: Arc<Client>, opened: Opened) {

@@ -379,3 +379,31 @@ fn the_sample_lets_its_sensor_report() {
     Device::connect(&server, user("sensor", "change-me")).unwrap().publish(QOS1, "sensors/1", "20");
     app.take("sensors/1", "20");
 }
+
+#[test]
+fn a_server_that_stops_stores_the_wills() {
+    let mut server = start("", "");
+    let mut watcher = Device::lasting(&server, "w");
+    watcher.subscribe("state", 1);
+    watcher.leave();
+    let connect = Connect { will: Some(("state", "gone")), ..Connect::default() };
+    let _device = Device::connect(&server, connect).unwrap();
+    server.restart().unwrap();
+    Device::lasting(&server, "w").take("state", "gone");
+}
+
+#[tokio::test]
+async fn answers_that_no_connection_waits_for_are_not_kept() {
+    let server = start("", "");
+    let client = connect(&server).await;
+    let mut records = client.subscribe("$MQTT.sess.>").await.unwrap();
+    sync(&client).await;
+    let mut device = Device::clean(&server);
+    let inbox = next(&mut records).await.reply.unwrap();
+    until("nobody takes it", || async {
+        let error = client.request(inbox.clone(), "{}".into()).await.err()?;
+        (error.kind() == async_nats::RequestErrorKind::NoResponders).then_some(())
+    })
+    .await;
+    device.publish(QOS1, "a", "its own answers still come");
+}
