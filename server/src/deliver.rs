@@ -180,6 +180,8 @@ pub enum Origin<'a> {
         is_request: bool,
         /// See [`rights::schedules_elsewhere`].
         schedules_elsewhere: bool,
+        /// See [`is_nats`].
+        is_nats: bool,
         /// Who gets it from there by another way.
         gated: Gated,
     },
@@ -253,6 +255,7 @@ impl Receivers<Arc<Subscription>> for Hand<'_> {
             plain,
             is_request: is_request(m, self.origin),
             schedules_elsewhere: schedules_elsewhere(m, self.origin),
+            is_nats: !m.headers.is_empty() && is_nats(m, self.origin),
             gated: self.gated(),
             leaf: m.leaf.map_or(&[], |from| from.origin),
             to: m.to,
@@ -287,6 +290,17 @@ pub fn is_request(m: &Message<'_>, origin: Origin<'_>) -> bool {
         Origin::Peer { is_request, .. } => is_request,
     };
     asks && !m.via.is_some_and(Via::is_answer)
+}
+
+/// Whether no MQTT stream of this account has a copy under this subject, although it may have the
+/// headers of a device's message: it was passed on, republished, imported or mapped since.
+pub fn is_nats(m: &Message<'_>, origin: Origin<'_>) -> bool {
+    m.via.is_some()
+        || match origin {
+            Origin::Client(client) => !client.mqtt && m.leaf.is_none_or(|from| from.is_mapped),
+            Origin::Server => true,
+            Origin::Peer { is_request, is_nats, .. } => is_nats || !is_request,
+        }
 }
 
 /// Acks, inbox replies and gets by key mostly use each subject once: caching them would only

@@ -125,6 +125,8 @@ pub struct FromLeaf<'a> {
     pub is_delivery: bool,
     /// It shows a subject to which the leaf may not publish: no stream stores it.
     pub is_unstorable: bool,
+    /// A mapping here gave it another subject.
+    pub is_mapped: bool,
 }
 
 /// What an account keeps from its first leafnode connection on.

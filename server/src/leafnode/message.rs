@@ -144,6 +144,7 @@ impl Incoming {
                 if let Some(trace) = m.trace {
                     trace.add(Happened::Mapped { to: String::from_utf8_lossy(&to).into_owned() });
                 }
+                from.is_mapped = to[..] != *m.to;
                 // The other side cannot know the groups of that subject.
                 let queues = { queues }.next().map(|_| queues);
                 self.deliver(session, Message { subject: &to, to: &to, ..m }, &from, queues);

@@ -3,7 +3,7 @@
 
 use crate::account::AccountState;
 use crate::client::Client;
-use crate::deliver::{Delivered, Message, Origin, Receiver};
+use crate::deliver::{Delivered, Message, Origin, Receiver, is_nats};
 use crate::protocol_log;
 use crate::shard::Shard;
 use crate::stats::add;
@@ -131,16 +131,9 @@ impl Receiver for Live {
         sum: &mut Delivered,
     ) -> bool {
         let Some(sub) = self.sub.upgrade() else { return false };
-        // What crossed a service import is in the stream of another account.
         let is_stored = || {
             let qos = Headers::new(m.headers).get(streams::QOS_HEADER.as_bytes());
-            // The header is also on the copies that streams republish and NATS clients pass on.
-            let is_original = match origin {
-                Origin::Client(client) => client.mqtt || client.leafnode,
-                Origin::Peer { is_request, .. } => is_request,
-                Origin::Server => false,
-            };
-            is_original && m.via.is_none() && streams::published_qos(qos).is_acked()
+            !is_nats(m, origin) && streams::published_qos(qos).is_acked()
         };
         // What a consumer delivers has a subject that the filter need not match.
         if m.to != m.subject

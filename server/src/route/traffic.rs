@@ -207,6 +207,7 @@ impl Traffic {
         let origin = Origin::Peer {
             is_request: msg.is_request,
             schedules_elsewhere: msg.schedules_elsewhere,
+            is_nats: msg.is_nats,
             gated: msg.gated,
         };
         let account = &of.account;

@@ -1,15 +1,16 @@
 //! MQTT sessions belong to the cluster, not to a server.
 
 use crate::streams::{api, leader_of, wait_for_leader};
-use crate::world::{Cluster, free_ports, get, server, until};
+use crate::world::{Cluster, answered, connect, free_ports, get, responder, server, until};
 use gust_tests::mqtt::*;
 use serde_json::json;
 
-fn start() -> Cluster {
-    let config = "jetstream {}
+const CONFIG: &str = "jetstream {}
         mqtt { listen: \"127.0.0.1:-1\", js_api_timeout: \"60s\", ack_wait: \"1h\"
             authorization { timeout: 60 } }";
-    let cluster = Cluster::start(3, config);
+
+fn start() -> Cluster {
+    let cluster = Cluster::start(3, CONFIG);
     for server in &cluster.servers {
         wait_for_leader(server);
         until(|| server.log(), || get(server, "/jsz")["meta_cluster"]["cluster_size"] == 3);
@@ -74,4 +75,23 @@ async fn sessions_and_messages_outlive_the_server_that_leads() {
     back.take("a/2", "after");
     back.subscribe("a/1", 0);
     back.expect(RETAIN, "a/1", "before");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_only_looks_like_a_stored_message_comes_with_qos_0() {
+    let at = format!("127.0.0.1:{}", free_ports(1)[0]);
+    let hub = format!("{CONFIG}\nleafnodes {{ listen: \"{at}\" }}, mappings {{ old: new }}");
+    let cluster = Cluster::of(&[CONFIG, &hub]);
+    cluster.servers.iter().for_each(wait_for_leader);
+    let leaf = server(&[], &format!("leafnodes {{ remotes: [{{ url: \"nats://{at}\" }}] }}"));
+    let mut device = Device::clean(&cluster.servers[0]);
+    device.subscribe("new", 1);
+    responder(&cluster.client(0).await, "ready", "", "").await;
+    for (from, subject) in [(&cluster.servers[1], "new"), (&leaf, "old")] {
+        let (client, mut headers) = (connect(&from.url).await, async_nats::HeaderMap::new());
+        answered(&client, "ready").await;
+        headers.insert("Nmqtt-Pub", "1");
+        client.publish_with_headers(subject, headers, subject.into()).await.unwrap();
+        device.expect(0, "new", subject);
+    }
 }

@@ -132,6 +132,7 @@ async fn what_a_server_sent_before_it_went_arrives() {
         plain: true,
         is_request: false,
         schedules_elsewhere: false,
+        is_nats: false,
         gated: <_>::default(),
         leaf: b"",
         to: b"last.words",

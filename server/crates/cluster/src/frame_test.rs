@@ -31,6 +31,7 @@ fn msg<'a>(payload: &'a [u8], headers: &'a [u8]) -> Msg<'a> {
         plain: true,
         is_request: true,
         schedules_elsewhere: false,
+        is_nats: false,
         gated: <_>::default(),
         leaf: b"",
         to: b"a.b",

@@ -21,6 +21,8 @@ const SCHEDULES_ELSEWHERE: u8 = 4;
 /// See [`Gated`].
 const GATED_PUBLISH: u8 = 8;
 const GATED_CONSUMER: u8 = 16;
+/// See [`Msg::is_nats`].
+const NATS: u8 = 64;
 /// It came from a leafnode.
 const FROM_LEAF: u8 = 32;
 /// The feature of servers that know this flag. Others would take the name for payload.
@@ -47,6 +49,8 @@ pub struct Msg<'a> {
     pub is_request: bool,
     /// Its schedule publishes where its sender may not: no stream takes it.
     pub schedules_elsewhere: bool,
+    /// Whatever its headers say, no MQTT stream has a copy of it.
+    pub is_nats: bool,
     /// See [`Gated`].
     pub gated: Gated,
     /// The cluster behind the leafnode it came from, or empty: it does not go back there.
@@ -84,6 +88,7 @@ impl Msg<'_> {
             out.extend_from_slice(&self.account.to_le_bytes());
             let flags = [
                 (self.plain, PLAIN),
+                (self.is_nats, NATS),
                 (!self.is_request, NO_REQUEST),
                 (self.schedules_elsewhere, SCHEDULES_ELSEWHERE),
                 (self.gated.stream, GATED_PUBLISH),
@@ -128,6 +133,7 @@ impl<'a> Msg<'a> {
             leaf: r.bytes(leaf)?,
             account,
             plain: flags & PLAIN != 0,
+            is_nats: flags & NATS != 0,
             is_request: flags & NO_REQUEST == 0,
             schedules_elsewhere: flags & SCHEDULES_ELSEWHERE != 0,
             gated: Gated {

@@ -402,6 +402,7 @@ impl Receivers<To> for Way<'_> {
             plain,
             is_request: true,
             schedules_elsewhere: false,
+            is_nats: false,
             gated: <_>::default(),
             leaf: b"",
             to: b"a.b",
