@@ -10,6 +10,8 @@ use gust_tests::mqtt::{Device, QOS1};
 use gust_tests::process::Server;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::io::{ErrorKind, Read};
+use std::net::TcpStream;
 
 /// `n` servers of the cluster `name`, with `inside` in their gateway block.
 fn region(name: &str, n: usize, inside: &str, rest: &str) -> Vec<Server> {
@@ -39,7 +41,7 @@ fn to(server: &Server) -> String {
 }
 
 /// Waits until each of `servers` is connected to `n` of other clusters.
-fn joined<'a>(servers: impl IntoIterator<Item = &'a Server>, n: usize) {
+pub fn joined<'a>(servers: impl IntoIterator<Item = &'a Server>, n: usize) {
     for server in servers {
         let connected = || {
             let all = &get(server, "/gatewayz")["inbound_gateways"];
@@ -66,7 +68,7 @@ async fn answering(client: &Client, subject: &'static str) -> Vec<String> {
 }
 
 /// A member of the group `q` on `work`, of which the server of `asking` knows.
-async fn member(at: &Server, name: &str, asking: &Client) {
+pub async fn member(at: &Server, name: &str, asking: &Client) {
     // It ends with its server.
     let options = async_nats::ConnectOptions::new().ignore_discovered_servers();
     let client = within(options.connect(&at.url)).await.unwrap();
@@ -279,4 +281,42 @@ fn a_leaf_of_two_joined_clusters_is_a_loop() {
     let _leaf = server(&[], &format!("leafnodes {{ remotes: [{}] }}", remotes.join(",")));
     let logs = || east.log() + &west.log();
     until(logs, || logs().contains("loop detected"));
+}
+
+/// A connection to the gateway port that says nothing.
+fn stranger(port: &Value) -> TcpStream {
+    let socket = TcpStream::connect(format!("127.0.0.1:{port}")).unwrap();
+    socket.set_read_timeout(Some(DEADLINE)).unwrap();
+    socket
+}
+
+fn is_greeted(mut socket: &TcpStream) -> bool {
+    socket.read(&mut [0]).unwrap() == 1
+}
+
+#[test]
+fn strangers_get_a_bounded_number_of_places() {
+    let home = single("home", "authorization { timeout: 600 }", "");
+    let port = varz(&home)["gateway"]["port"].take();
+    let greeted =
+        |most| (0..most).map(|_| stranger(&port)).take_while(is_greeted).collect::<Vec<_>>();
+    let (mut all, late) = (greeted(256), stranger(&port));
+    assert_eq!(all.len(), 256);
+    varz(&home);
+    late.set_nonblocking(true).unwrap();
+    assert_eq!(late.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+    all.clear();
+    until(|| home.log(), || late.peek(&mut [0]).is_ok());
+}
+
+#[test]
+fn strangers_do_not_get_the_last_handles() {
+    let home = single("home", "authorization { timeout: 600 }", "");
+    let port = varz(&home)["gateway"]["port"].take();
+    let used = std::fs::read_dir(format!("/proc/{}/fd", home.pid())).unwrap().count();
+    let limit = [format!("--pid={}", home.pid()), format!("--nofile={}", used + 64)];
+    assert!(std::process::Command::new("prlimit").args(limit).status().unwrap().success());
+    let greeted: Vec<_> = (0..64).map(|_| stranger(&port)).take_while(is_greeted).collect();
+    assert!(greeted.len() < 60);
+    says(&home, "accepting at the gateway port");
 }

@@ -250,3 +250,36 @@ async fn a_service_decides_on_mqtt_clients_too() {
     let client = seen.lock().unwrap().pop().unwrap().nats.client_info;
     assert_eq!([client.client_type, client.mqtt_id], ["mqtt", "crane"]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leaf_is_let_in_by_the_service_or_by_a_hashed_password() {
+    let block = |login: &str| {
+        format!(
+            "\nleafnodes {{ listen: \"127.0.0.1:-1\", authorization {{ timeout: 60, {login} }} }}"
+        )
+    };
+    let asking = configured(&(config("", "60") + &block("")));
+    let seen = serve(&asking, false, bob).await;
+    let hash = "$2a$04$abcdefghijklmnopqrstuuOjVIssk/N7elMp5SDHsjHiky5WP6RNS";
+    let user = format!("user: bob, password: \"{hash}\", account: APP");
+    let hashing = configured(&format!("accounts {{ APP {{}} }}{}", block(&user)));
+    for hub in [&asking, &hashing] {
+        let port = doc(hub, "/varz")["leaf"]["port"].take();
+        let [wrong, _right] = ["destroys", "builds"].map(|password| {
+            let url = format!("nats://bob:{password}@127.0.0.1:{port}");
+            configured(&format!(
+                "server_name: {password}, leafnodes {{ remotes: [{{ url: {url:?} }}] }}"
+            ))
+        });
+        until("one is refused", || async {
+            wrong.log().contains("Authorization Violation").then_some(())
+        })
+        .await;
+        let leafz = until("one has joined", || async {
+            Some(doc(hub, "/leafz")).filter(|leafz| leafz["leafnodes"] == 1)
+        })
+        .await;
+        assert_eq!([&leafz["leafs"][0]["name"], &leafz["leafs"][0]["account"]], ["builds", "APP"]);
+    }
+    assert_eq!(seen.lock().unwrap()[0].nats.client_info.kind, "Leafnode");
+}

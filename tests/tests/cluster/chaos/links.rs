@@ -4,7 +4,7 @@ use super::network::isolated;
 use super::relay::Relay;
 use super::rig::Rig;
 
-const SKIPPED: &str = "skipped: this needs user namespaces, ip and nft";
+pub const SKIPPED: &str = "skipped: this needs user namespaces, ip and nft";
 
 #[test]
 fn a_leader_is_cut_off_with_a_minority_and_then_from_one_server() {

@@ -6,6 +6,7 @@ mod links;
 mod load;
 mod network;
 mod processes;
+mod regions;
 mod relay;
 mod rig;
 mod soak;

@@ -172,3 +172,31 @@ fn each_of_a_crowd_hears_of_all_others() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_write_timeout_close_it_is_not_enough_to_read_slowly() {
+    let (hub, port) = hub(
+        &format!("{PATIENT}, write_deadline: \"2s\", write_timeout: close"),
+        "max_pending: 256MB",
+    );
+    let mut leaf = Raw::say(port, &format!("{LOGIN}LS+ a\r\nPING\r\n"));
+    leaf.until("PONG");
+    let a = client(&hub, "a").await;
+    tokio::spawn(async move {
+        for _ in 0..64 {
+            a.publish("a", vec![0; 1 << 20].into()).await.unwrap();
+        }
+        a.flush().await.unwrap();
+    });
+    // At this pace all of it takes more than ten seconds.
+    let (mut piece, mut read) = (vec![0; 64 << 10], 0);
+    while let Ok(n @ 1..) = leaf.0.read(&mut piece) {
+        read += n;
+        assert!(read < 64 << 20, "it was not closed");
+        if get(&hub, "/leafz")["leafnodes"] == 0 {
+            break;
+        }
+        std::thread::sleep(std::time::Duration::from_millis(12));
+    }
+    leafs(&hub, 0);
+}
