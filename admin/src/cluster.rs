@@ -56,6 +56,8 @@ pub(crate) enum Question {
     Apply(u64),
     /// Whether this is the digest of its set-up token.
     Setup([u8; 32]),
+    /// Uses up the token of `gust admin reset-password` with this digest, if it has that.
+    Reset([u8; 32]),
     /// Serves a request that was admitted where it arrived.
     Request(Box<Forwarded>),
 }
@@ -130,6 +132,10 @@ impl Plane {
             }
             Question::Setup(digest) => {
                 encode(&(self.setup().and_then(|t| crate::session::digest(&t)) == Some(*digest)))
+            }
+            Question::Reset(digest) => {
+                let directory = self.terms.directory.as_ref();
+                encode(&directory.is_some_and(|d| crate::reset::redeem(d, *digest)))
             }
             Question::Request(_) => Bytes::new(),
         }

@@ -17,6 +17,7 @@ pub mod plane;
 mod problem;
 pub mod query;
 mod reconcile;
+pub mod reset;
 pub mod runtime;
 pub mod seldom;
 pub mod session;

@@ -35,6 +35,7 @@ pub mod probe;
 pub mod protocol_log;
 pub mod reachable;
 pub mod reload;
+pub mod reset_password;
 pub mod revocation;
 pub mod route;
 pub mod rules;

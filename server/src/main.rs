@@ -24,6 +24,7 @@ fn main() -> ExitCode {
         }
         CliOutcome::Explain(request) => explain::run(&request),
         CliOutcome::AcceptLoss(options) => accept_loss::run(&options),
+        CliOutcome::ResetPassword(options) => gust_server::reset_password::run(&options),
         CliOutcome::ConfigDiff(request) => config_diff::run(&request),
         CliOutcome::Import(request) => import::run(&request),
         CliOutcome::Health(target) => probe::run(&program, target.as_deref()),

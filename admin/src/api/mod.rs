@@ -85,7 +85,7 @@ endpoints! {
     GET "/session" OPEN, session::state, false, "Who is logged in";
     POST "/session" OPEN, session::log_in, false, "Logs in";
     DELETE "/session" OPEN, session::log_out, false, "Logs out";
-    POST "/setup" OPEN, session::set_up, false, "Makes the first user";
+    POST "/setup" OPEN, session::set_up, false, "Makes the first user, or resets a password";
     PUT "/me/password" VIEWER, people::password, false, "Changes one's own password";
     GET "/users" ADMIN, people::users, false, "Users of the console";
     PUT "/users/{name}" ADMIN, people::put_user, true, "Makes or changes a user";

@@ -43,7 +43,7 @@ struct Wanted {
 }
 
 /// A user of the configuration is changed there.
-fn not_configured(call: &Call, name: &str) -> Result<(), Problem> {
+pub fn not_configured(call: &Call, name: &str) -> Result<(), Problem> {
     if call.plane.control.users().iter().any(|u| u.name == name) {
         let detail = format!("{name} is written in the configuration file: change it there");
         return Err(Problem::new(Kind::ManagedElsewhere, detail));

@@ -6,6 +6,7 @@ use crate::cluster::Question;
 use crate::http::{Response, header};
 use crate::problem::{Kind, Problem};
 use crate::session::{Role, Source, Who, digest};
+use crate::state::State;
 use crate::time::{self, now};
 use crate::users::{self, User};
 use hyper::header::HeaderValue;
@@ -144,8 +145,7 @@ pub async fn set_up(call: Call) -> Outcome {
     let SetUp { token, username, password } = call.body()?;
     let plane = call.plane.clone();
     if plane.setup().is_none() {
-        let detail = "There is a user already: log in";
-        return Err(Problem::new(Kind::Prerequisite, detail));
+        return reset(&call, &token, username, password).await;
     }
     // 256 random bits are not guessed, and digests take the same time to compare.
     let asked = Question::Setup(digest(&token).unwrap_or_default());
@@ -153,15 +153,7 @@ pub async fn set_up(call: Call) -> Outcome {
         let detail = "This is not the token of this start; the newest is in the server's log";
         return Err(Problem::new(Kind::Forbidden, detail));
     }
-    let password = hashed(&call, &username, password).await?;
-    let created = now();
-    let user = User {
-        name: username.clone(),
-        password,
-        role: Role::Admin,
-        may_read_payload: true,
-        created,
-    };
+    let user = admin(&username, hashed(&call, &username, password).await?);
     plane
         .change(|state| {
             if !state.users.is_empty() {
@@ -178,8 +170,42 @@ pub async fn set_up(call: Call) -> Outcome {
     Ok(begin(&call, &who, &user.password, 201).await)
 }
 
-/// The hash of a new password, if name and password will do.
-pub async fn hashed(call: &Call, name: &str, password: String) -> Result<String, Problem> {
+/// Sets the password of a user, or makes an admin of a new name, for a token of [`crate::reset`].
+async fn reset(call: &Call, token: &str, name: String, password: String) -> Outcome {
+    let plane = &call.plane;
+    // A password that is too short does not cost the token.
+    acceptable(&name, &password)?;
+    let asked = Question::Reset(digest(token).unwrap_or_default());
+    if !plane.ask_all::<bool>(asked).await.0.iter().any(|(_, was_its)| *was_its) {
+        let detail = "There is a user already, and this token is unknown, used or too old. Log \
+                      in, or get a new one with gust admin reset-password";
+        return Err(Problem::new(Kind::Prerequisite, detail));
+    }
+    super::people::not_configured(call, &name)?;
+    let hash = hashed(call, &name, password).await?;
+    let change = |state: &mut State| match state.users.iter_mut().find(|u| u.name == name) {
+        Some(user) => {
+            user.password.clone_from(&hash);
+            Ok("Set a new password")
+        }
+        None => {
+            state.users.push(admin(&name, hash.clone()));
+            Ok("Became an admin of the console")
+        }
+    };
+    let text = format!("{} with gust admin reset-password", call.change(change).await?);
+    let who = plane.user(&name).ok_or_else(|| Problem::missing("The user is gone"))?;
+    let object = format!("user {name}");
+    plane.audit.note(Some(&who), Entry { action: "reset", object, text, ..Entry::default() });
+    Ok(begin(call, &who, &hash, 200).await)
+}
+
+fn admin(name: &str, password: String) -> User {
+    let name = name.to_owned();
+    User { name, password, role: Role::Admin, may_read_payload: true, created: now() }
+}
+
+fn acceptable(name: &str, password: &str) -> Result<(), Problem> {
     if name.is_empty() || name.len() > 64 || name.chars().any(char::is_control) {
         return Err(Problem::invalid("username needs 1 to 64 characters"));
     }
@@ -187,6 +213,12 @@ pub async fn hashed(call: &Call, name: &str, password: String) -> Result<String,
     if !(10..=72).contains(&password.len()) {
         return Err(Problem::invalid("password needs 10 to 72 bytes"));
     }
+    Ok(())
+}
+
+/// The hash of a new password, if name and password will do.
+pub async fn hashed(call: &Call, name: &str, password: String) -> Result<String, Problem> {
+    acceptable(name, &password)?;
     let _turn = call.plane.checking.acquire().await;
     let hashing = tokio::task::spawn_blocking(move || users::hash(&password));
     let hash = hashing.await.unwrap_or_else(|e| Err(e.to_string()));

@@ -3,6 +3,7 @@
 //! nats-server's flags by the rules of Go's `flag` package. Nothing is printed or sent here.
 
 pub mod access;
+mod admin;
 pub mod apply;
 pub mod cluster;
 pub mod config_diff;
@@ -44,6 +45,8 @@ pub enum CliOutcome {
     Signal(SignalRequest),
     /// Let streams of this server go on without what its store has lost, and end.
     AcceptLoss(Box<CliOptions>),
+    /// Print a token that lets somebody back into the console of this server, and end.
+    ResetPassword(Box<CliOptions>),
     /// Look after a cluster, and end.
     Cluster(Box<cluster::ClusterCommand>),
     /// `auth explain`: decide, print, and end.
@@ -149,6 +152,7 @@ where
         match command.as_str() {
             "import" => return import::parse(rest),
             "serve" => return serve::parse(rest),
+            "admin" => return admin::parse(rest),
             "auth" => return explain::parse(rest),
             "cluster" | "doctor" | "node" => return cluster::parse(command, rest),
             "config" => return config_diff::parse(rest),

@@ -92,6 +92,7 @@ const GROUPS: [(&str, &[(&str, &str)]); 8] = [
 /// Commands and what they do. The manual and the completions are made from their help texts.
 const COMMANDS: &[(&str, &str)] = &[
     ("serve", "Run a server that is set up in the browser"),
+    ("admin reset-password", "Get back into the console"),
     ("auth explain", "Why somebody may or may not publish or subscribe"),
     ("cluster level", "Show or raise the level of a cluster"),
     ("cluster rescue", "Go on after a majority of the servers is lost"),
