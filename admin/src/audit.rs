@@ -1,16 +1,17 @@
 //! Who changed what through the console and its API.
 //!
 //! The last entries are in memory. With a place for files each is also written to
-//! `audit.ndjson`, which makes room by becoming `audit.old.ndjson`.
+//! `audit.ndjson`, which makes room by becoming `audit.old.ndjson`. The entries of other servers
+//! are kept the same way in `audit-copies.ndjson`, so that none goes with one disk.
 
 use crate::session::{Source, Who};
 use crate::time::{now, written};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::io::{BufRead, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use tokio::sync::watch;
 
 /// Entries in memory.
@@ -38,28 +39,46 @@ pub struct Entry {
 pub struct Audit {
     entries: Mutex<(u64, VecDeque<Value>)>,
     file: Option<PathBuf>,
+    copies: Mutex<Copies>,
+    copies_file: Option<PathBuf>,
     news: watch::Sender<u64>,
+}
+
+/// Entries of other servers, each with its `node`.
+#[derive(Debug, Default)]
+struct Copies {
+    entries: VecDeque<Value>,
+    /// Number and time of the last one of each server.
+    last: HashMap<String, (u64, String)>,
+}
+
+impl Copies {
+    /// Takes an entry in unless it came before. Numbers begin anew on a server that lost its disk
+    /// and clocks go back, so it is new if either has grown.
+    fn add(&mut self, entry: &Value) -> bool {
+        let [node, at] = ["node", "at"].map(|key| entry[key].as_str().unwrap_or_default());
+        let id = entry["id"].as_u64().unwrap_or_default();
+        let last = self.last.entry(node.to_owned()).or_default();
+        let is_new = id > last.0 || at > last.1.as_str();
+        if is_new {
+            *last = (id, at.to_owned());
+            push(&mut self.entries, entry.clone());
+        }
+        is_new
+    }
 }
 
 impl Audit {
     /// Goes on with what `directory` has.
     pub fn open(directory: Option<&PathBuf>) -> Self {
         let file = directory.map(|d| d.join("audit.ndjson"));
-        let mut entries = VecDeque::new();
-        if let Some(read) = file.as_ref().and_then(|f| std::fs::File::open(f).ok()) {
-            // A line that was cut by a crash is left out.
-            let lines = std::io::BufReader::new(read).split(b'\n').map_while(Result::ok);
-            for entry in
-                lines.filter_map(|l| serde_json::from_slice(&l).ok()).filter(Value::is_object)
-            {
-                entries.push_back(entry);
-                if entries.len() > MAX {
-                    entries.pop_front();
-                }
-            }
-        }
+        let copies_file = directory.map(|d| d.join("audit-copies.ndjson"));
+        let (mut entries, mut copies) = (VecDeque::new(), Copies::default());
+        read(file.as_deref()).for_each(|entry| push(&mut entries, entry));
+        read(copies_file.as_deref()).for_each(|entry| _ = copies.add(&entry));
         let last = entries.back().and_then(|e| e["id"].as_u64()).unwrap_or_default();
-        Self { entries: Mutex::new((last, entries)), file, news: watch::Sender::new(last) }
+        let (entries, copies) = (Mutex::new((last, entries)), Mutex::new(copies));
+        Self { entries, file, copies, copies_file, news: watch::Sender::new(last) }
     }
 
     /// Notes what `who` did.
@@ -84,31 +103,22 @@ impl Audit {
             "text": entry.text,
             "changes": entry.changes,
         });
-        if let Err(e) = self.write(&line) {
-            // It was done, and stands in the log.
-            tracing::error!("writing the audit of the console: {e}");
-        }
-        entries.1.push_back(line);
-        if entries.1.len() > MAX {
-            entries.1.pop_front();
-        }
+        write(self.file.as_deref(), std::slice::from_ref(&line));
+        push(&mut entries.1, line);
         drop(entries);
         self.news.send_replace(id);
     }
 
-    fn write(&self, line: &Value) -> std::io::Result<()> {
-        let Some(path) = &self.file else { return Ok(()) };
-        if std::fs::metadata(path).is_ok_and(|m| m.len() > MAX_FILE) {
-            std::fs::rename(path, path.with_file_name("audit.old.ndjson"))?;
-        }
-        let mut file = std::fs::OpenOptions::new();
-        let mut file = file.create(true).read(true).append(true).mode(0o600).open(path)?;
-        // Behind a line that a crash has cut it still stands on one of its own.
-        let (end, mut last) = (file.metadata()?.len(), [b'\n']);
-        file.read_at(&mut last, end.saturating_sub(1))?;
-        let lead = if last == [b'\n'] { "" } else { "\n" };
-        file.write_all(format!("{lead}{line}\n").as_bytes())?;
-        file.sync_data()
+    /// Keeps entries of another server, which come oldest first and may come again.
+    pub fn keep(&self, theirs: &[Value]) {
+        let mut copies = self.copies.lock();
+        let new: Vec<Value> = theirs.iter().filter(|entry| copies.add(entry)).cloned().collect();
+        write(self.copies_file.as_deref(), &new);
+    }
+
+    /// The last entries of other servers.
+    pub fn copies(&self) -> Vec<Value> {
+        self.copies.lock().entries.iter().cloned().collect()
     }
 
     /// The entries after `after`, oldest first.
@@ -121,5 +131,69 @@ impl Audit {
     /// Tells the number of the newest entry whenever there is one.
     pub fn news(&self) -> watch::Receiver<u64> {
         self.news.subscribe()
+    }
+}
+
+fn push(entries: &mut VecDeque<Value>, entry: Value) {
+    entries.push_back(entry);
+    if entries.len() > MAX {
+        entries.pop_front();
+    }
+}
+
+fn older(file: &Path) -> PathBuf {
+    file.with_extension("old.ndjson")
+}
+
+/// The entries of a file and of the one before it. A line that a crash has cut is left out.
+fn read(file: Option<&Path>) -> impl Iterator<Item = Value> {
+    let paths = file.into_iter().flat_map(|file| [older(file), file.to_owned()]);
+    let files = paths.filter_map(|path| std::fs::File::open(path).ok());
+    let lines = files.flat_map(|f| std::io::BufReader::new(f).split(b'\n').map_while(Result::ok));
+    lines.filter_map(|line| serde_json::from_slice(&line).ok()).filter(Value::is_object)
+}
+
+fn write(file: Option<&Path>, entries: &[Value]) {
+    if let Some(file) = file.filter(|_| !entries.is_empty())
+        && let Err(e) = append(file, entries)
+    {
+        // It was done, and stands in the log.
+        tracing::error!("writing the audit of the console to {}: {e}", file.display());
+    }
+}
+
+fn append(path: &Path, entries: &[Value]) -> std::io::Result<()> {
+    if std::fs::metadata(path).is_ok_and(|m| m.len() > MAX_FILE) {
+        std::fs::rename(path, older(path))?;
+    }
+    let mut file = std::fs::OpenOptions::new();
+    let mut file = file.create(true).read(true).append(true).mode(0o600).open(path)?;
+    // Behind a line that a crash has cut it still stands on one of its own.
+    let (end, mut last) = (file.metadata()?.len(), [b'\n']);
+    file.read_at(&mut last, end.saturating_sub(1))?;
+    let lead = if last == [b'\n'] { "" } else { "\n" };
+    let lines: String = entries.iter().map(|entry| entry.to_string() + "\n").collect();
+    file.write_all(format!("{lead}{lines}").as_bytes())?;
+    file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_is_kept_once_also_after_a_lost_disk_or_a_clock_that_went_back() {
+        let mut copies = Copies::default();
+        let told = [
+            ("a", 1, "5"),
+            ("a", 1, "5"),
+            ("b", 1, "5"),
+            ("a", 2, "3"),
+            ("a", 1, "9"),
+            ("a", 1, "9"),
+        ];
+        let kept =
+            told.map(|(node, id, at)| copies.add(&json!({ "node": node, "id": id, "at": at })));
+        assert_eq!(kept, [true, false, true, true, true, false]);
     }
 }

@@ -24,6 +24,8 @@ use std::time::{Duration, Instant};
 /// How long all servers are waited for, and one that serves a request in place of this one.
 const GATHER: Duration = Duration::from_secs(3);
 const FORWARD: Duration = Duration::from_secs(30);
+/// Pause before audit entries are offered again to a server that did not take them.
+const SHARE_AGAIN: Duration = Duration::from_secs(10);
 
 /// What a server is asked about itself.
 #[derive(Debug, Serialize, Deserialize)]
@@ -48,6 +50,10 @@ pub(crate) enum Question {
     History(i64, Vec<String>),
     /// Its audit entries.
     Audit,
+    /// Its copies of the audit entries of others.
+    AuditCopies,
+    /// Keeps copies of these audit entries.
+    KeepAudit(Vec<Value>),
     /// Lines for this query string and audit entries, behind what was seen of each server.
     News(String, api::events::Seen),
     /// Takes these sessions in, and tells its own.
@@ -114,6 +120,11 @@ impl Plane {
             Question::Logs(query) => encode(&api::metrics::own_logs(self, query).ok()),
             Question::History(seconds, ids) => encode(&self.history.lock().points(*seconds, ids)),
             Question::Audit => encode(&self.audit.since(0)),
+            Question::AuditCopies => encode(&self.audit.copies()),
+            Question::KeepAudit(theirs) => {
+                self.audit.keep(theirs);
+                encode(&true)
+            }
             Question::News(query, seen) => encode(&api::events::news(self, query, seen)),
             Question::Sessions(theirs) => encode(&self.sessions.merge(theirs)),
             Question::Apply(revision) => {
@@ -186,6 +197,25 @@ impl Plane {
         let own = Question::Sessions(self.sessions.merge(&[]));
         for (_, theirs) in self.ask_others::<Vec<Session>>(&own).await.0 {
             self.sessions.merge(&theirs);
+        }
+    }
+
+    /// Gives the other servers copies of its audit entries, until it is dropped. One that was away
+    /// or is new gets those that are still in memory.
+    pub async fn share_audit(self: Arc<Self>) {
+        let (mut news, mut servers, mut shared) = (self.audit.news(), Vec::new(), 0);
+        loop {
+            let ids: Vec<Value> = self.control.nodes().iter().map(|n| n["id"].clone()).collect();
+            if ids != servers {
+                (servers, shared) = (ids, 0);
+            }
+            let entries = api::metrics::with_nodes([(self.name.clone(), self.audit.since(shared))]);
+            if let Some(last) = entries.last().and_then(|entry| entry["id"].as_u64())
+                && self.ask_others::<bool>(&Question::KeepAudit(entries)).await.1.is_empty()
+            {
+                shared = last;
+            }
+            let _ = tokio::time::timeout(SHARE_AGAIN, news.changed()).await;
         }
     }
 

@@ -156,9 +156,16 @@ pub fn own_logs(plane: &Plane, query: &str) -> Result<(Vec<Value>, u64), Problem
 
 /// `GET /audit`
 pub async fn audit(call: Call) -> Outcome {
-    let (all, partial) = call.plane.ask_all(Question::Audit).await;
+    fn key(entry: &Value) -> (Option<&str>, Option<&str>, Option<u64>) {
+        (entry["at"].as_str(), entry["node"].as_str(), entry["id"].as_u64())
+    }
+    let ask = |question| call.plane.ask_all::<Vec<Value>>(question);
+    let ((all, partial), (copies, _)) =
+        tokio::join!(ask(Question::Audit), ask(Question::AuditCopies));
     let mut rows = with_nodes(all);
-    rows.sort_by(|a, b| a["at"].as_str().cmp(&b["at"].as_str()));
+    rows.extend(copies.into_iter().flat_map(|(_, entries)| entries));
+    rows.sort_by(|a, b| key(a).cmp(&key(b)));
+    rows.dedup_by(|a, b| key(a) == key(b));
     rows.reverse();
     let page = super::list::List::new(&call.query())?.without(&partial).page(rows)?;
     Ok(json(200, &Value::Object(page)))

@@ -158,6 +158,7 @@ fn serve(
             tokio::select! {
                 () = stopped => {}
                 () = peers => {}
+                () = plane.clone().share_audit() => {}
                 () = plane.run(), if keeps_history => {}
             }
         });
