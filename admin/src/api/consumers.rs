@@ -2,7 +2,7 @@
 
 use super::diagnosis::{diagnose, state};
 use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, said, token, would};
-use super::list::List;
+use super::list::{Columns, List};
 use super::streams::tagged;
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
@@ -42,47 +42,65 @@ pub async fn list(call: Call) -> Outcome {
             counted[at] += 1;
         }
         if filter.is_empty() || filter == state {
-            rows.push((row, c, pace));
+            rows.push(Row(row, c, pace));
         }
     }
     // The largest lag first, unless another order is wanted.
-    rows.sort_by_key(|(_, c, _)| Reverse(c.pending));
-    let mut page = list
-        .without(&snapshot.partial)
-        .page_of(&rows, "-lag", |(row, c, pace)| describe(row, c, pace))?;
+    rows.sort_by_key(|Row(_, c, _)| Reverse(c.pending));
+    let mut page = list.without(&snapshot.partial).page_of(rows)?;
     let mut counts = json!({ "all": total });
     FILTERS.iter().zip(counted).for_each(|(name, n)| counts[*name] = n.into());
     page.insert("counts".to_owned(), counts);
     Ok(json(200, &Value::Object(page)))
 }
 
-fn describe(row: &StreamRow, c: &ConsumerFacts, pace: &Pace) -> Value {
-    let (state, text) = state(c, pace);
-    // How long it takes to catch up at this pace.
-    let eta = match (c.pending, pace.lag_per_s) {
-        (0, _) => Some(0.0),
-        (lag, Some(grows)) if grows < 0.0 => Some(lag as f64 / -grows),
-        _ => None,
-    };
-    json!({
-        "account": row.facts.account,
-        "stream": row.facts.name,
-        "name": c.name,
-        "durable": c.durable,
-        "mode": if c.push { "push" } else { "pull" },
-        "filters": c.filters,
-        "lag": c.pending,
-        "lag_per_s": pace.lag_per_s.map(short),
-        "ack_pending": c.ack_pending,
-        "max_ack_pending": c.max_ack_pending,
-        "redelivered": c.redelivered,
-        "waiting": c.waiting,
-        "out_msgs_per_s": pace.out_msgs_per_s.map(short),
-        "eta_s": eta.map(short),
-        "state": state,
-        "text": text,
-        "stuck_s": pace.stuck_since.map(|since| (now() - since) / SECOND),
-    })
+/// A consumer as lists show it.
+struct Row<'a>(&'a StreamRow, &'a ConsumerFacts, &'a Pace);
+
+impl Columns for Row<'_> {
+    const TEXTS: &'static [&'static str] =
+        &["account", "stream", "name", "mode", "filters", "state", "text"];
+    const OTHERS: &'static [&'static str] = &[
+        "durable",
+        "lag",
+        "lag_per_s",
+        "ack_pending",
+        "max_ack_pending",
+        "redelivered",
+        "waiting",
+        "out_msgs_per_s",
+        "eta_s",
+        "stuck_s",
+    ];
+
+    fn column(&self, name: &str) -> Value {
+        let Self(stream, c, pace) = *self;
+        match name {
+            "account" => json!(stream.facts.account),
+            "stream" => json!(stream.facts.name),
+            "name" => json!(c.name),
+            "mode" => json!(if c.push { "push" } else { "pull" }),
+            "filters" => json!(c.filters),
+            "state" => state(c, pace).0.into(),
+            "text" => state(c, pace).1.into(),
+            "durable" => c.durable.into(),
+            "lag" => c.pending.into(),
+            "lag_per_s" => pace.lag_per_s.map(short).into(),
+            "ack_pending" => c.ack_pending.into(),
+            "max_ack_pending" => c.max_ack_pending.into(),
+            "redelivered" => c.redelivered.into(),
+            "waiting" => c.waiting.into(),
+            "out_msgs_per_s" => pace.out_msgs_per_s.map(short).into(),
+            // How long it takes to catch up at this pace.
+            "eta_s" => match (c.pending, pace.lag_per_s) {
+                (0, _) => short(0.0),
+                (lag, Some(grows)) if grows < 0.0 => short(lag as f64 / -grows),
+                _ => Value::Null,
+            },
+            "stuck_s" => pace.stuck_since.map(|since| (now() - since) / SECOND).into(),
+            _ => Value::Null,
+        }
+    }
 }
 
 /// Account, stream and consumer of a path.
@@ -104,7 +122,7 @@ async fn read(call: &Call, [account, stream, name]: [&str; 3]) -> Result<Value, 
     let mut document = json!({ "account": account, "stream": stream, "name": name });
     if let Some((row, c, pace)) = found {
         let unacked = call.plane.control.unacked(account, stream, name).await;
-        document = describe(row, &c, pace);
+        document = Row(row, &c, pace).describe();
         document["diagnosis"] = diagnose(&c, pace, &unacked);
     }
     document["created_at"] = info["created"].clone();

@@ -11,6 +11,27 @@ const DEFAULT: i64 = 50;
 /// Most rows on a page.
 const MOST: i64 = 500;
 
+/// A row of a long list, which is described one column at a time.
+pub trait Columns {
+    /// The columns that a search looks at.
+    const TEXTS: &'static [&'static str];
+    /// The others.
+    const OTHERS: &'static [&'static str];
+
+    /// The value of a column; `null` for a name that is none.
+    fn column(&self, name: &str) -> Value;
+
+    /// All columns.
+    fn names() -> impl Iterator<Item = &'static str> {
+        Self::TEXTS.iter().chain(Self::OTHERS).copied()
+    }
+
+    /// The whole row.
+    fn describe(&self) -> Value {
+        Self::names().map(|name| (name, self.column(name))).collect()
+    }
+}
+
 /// Which rows of a list are wanted.
 #[derive(Debug, Default)]
 pub struct List {
@@ -19,11 +40,12 @@ pub struct List {
     descending: bool,
     skip: usize,
     take: usize,
+    fields: String,
     partial: Vec<String>,
 }
 
 impl List {
-    /// Reads `q`, `sort`, `limit` and `cursor`.
+    /// Reads `q`, `sort`, `fields`, `limit` and `cursor`.
     pub fn new(query: &Query) -> Result<Self, Problem> {
         let number = |key: &str| query.int(key).map_err(Problem::invalid);
         let (limit, cursor) = (number("limit")?, number("cursor")?);
@@ -37,6 +59,7 @@ impl List {
             descending: sort.starts_with('-'),
             skip: cursor as usize,
             take: if limit == 0 { DEFAULT } else { limit } as usize,
+            fields: query.get("fields").to_owned(),
             partial: Vec::new(),
         })
     }
@@ -70,35 +93,39 @@ impl List {
             if !rows.is_empty() && rows.iter().all(|row| row.get(&self.sort).is_none()) {
                 return Err(Problem::invalid(format!("{} is nothing to sort by", self.sort)));
             }
-            rows.sort_by(|a, b| {
-                let order = compare(&a[&self.sort], &b[&self.sort]);
-                if self.descending { order.reverse() } else { order }
-            });
+            rows.sort_by(|a, b| self.order(&a[&self.sort], &b[&self.sort]));
         }
         let total = rows.len();
         rows.truncate(self.skip.saturating_add(self.take));
         Ok((rows, total))
     }
 
-    /// The same for long lists, which come in the order called `order`: if nothing else is
-    /// wanted only the rows on the page are described.
-    pub fn page_of<T>(
-        &self,
-        rows: &[T],
-        order: &str,
-        describe: impl Fn(&T) -> Value,
-    ) -> Result<Map<String, Value>, Problem> {
-        let (name, descending) = (order.trim_start_matches('-'), order.starts_with('-'));
-        let as_is = self.sort.is_empty() || (self.sort == name && self.descending == descending);
-        if !as_is || !self.text.is_empty() {
-            return self.page(rows.iter().map(describe).collect());
+    /// The page of a long list, of whose other rows only the columns are made that are searched
+    /// or sorted by.
+    pub fn page_of<T: Columns>(&self, mut rows: Vec<T>) -> Result<Map<String, Value>, Problem> {
+        if !self.text.is_empty() {
+            rows.retain(|row| T::TEXTS.iter().any(|name| contains(&row.column(name), &self.text)));
         }
-        let page = rows.iter().skip(self.skip).take(self.take);
-        Ok(self.cut(page.map(describe).collect(), rows.len()))
+        if !self.sort.is_empty() && !T::names().any(|name| name == self.sort) {
+            return Err(Problem::invalid(format!("{} is nothing to sort by", self.sort)));
+        }
+        let mut keyed: Vec<_> = rows.iter().map(|row| (row.column(&self.sort), row)).collect();
+        keyed.sort_by(|a, b| self.order(&a.0, &b.0));
+        let page = keyed.iter().skip(self.skip).take(self.take);
+        Ok(self.cut(page.map(|(_, row)| row.describe()).collect(), rows.len()))
+    }
+
+    fn order(&self, a: &Value, b: &Value) -> Ordering {
+        if self.descending { compare(b, a) } else { compare(a, b) }
     }
 
     /// The page with these items of so many.
-    fn cut(&self, items: Vec<Value>, total: usize) -> Map<String, Value> {
+    fn cut(&self, mut items: Vec<Value>, total: usize) -> Map<String, Value> {
+        if !self.fields.is_empty() {
+            for item in items.iter_mut().filter_map(Value::as_object_mut) {
+                item.retain(|key, _| self.fields.split(',').any(|field| field == key));
+            }
+        }
         let end = self.skip.saturating_add(self.take);
         let next = (end < total).then(|| end.to_string());
         let page = json!({
@@ -129,7 +156,8 @@ fn compare(a: &Value, b: &Value) -> Ordering {
             a.as_f64().partial_cmp(&b.as_f64()).unwrap_or(Ordering::Equal)
         }
         (Value::String(a), Value::String(b)) => {
-            a.to_lowercase().cmp(&b.to_lowercase()).then_with(|| a.cmp(b))
+            let [x, y] = [a, b].map(|text| text.bytes().map(|c| c.to_ascii_lowercase()));
+            x.cmp(y).then_with(|| a.cmp(b))
         }
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
         (Value::Null, Value::Null) => Ordering::Equal,
@@ -160,17 +188,31 @@ mod tests {
         assert_eq!(names("limit=3", &rows), (vec!["b".into(), "A".into(), "c".into()], "3".into()));
         assert_eq!(names("limit=3&cursor=3", &rows), (vec!["bb".into()], Value::Null));
         assert!(List::new(&Query::parse("limit=501")).is_err());
-        // Rows that come in the order that is wanted are described only if they are shown.
-        let described = std::cell::Cell::new(0);
-        let describe = |n: &i32| {
-            described.set(described.get() + 1);
-            json!({ "n": n })
-        };
-        for (query, all) in [("limit=1&sort=-n", 1), ("limit=1&sort=n", 3), ("limit=1&q=x", 3)] {
-            described.set(0);
-            let list = List::new(&Query::parse(query)).unwrap();
-            list.page_of(&[3, 2, 1], "-n", describe).unwrap();
-            assert_eq!(described.get(), all, "{query}");
+    }
+
+    /// A name, and how often the column was made that nobody searches or sorts by.
+    struct Row<'a>(&'a str, &'a std::cell::Cell<u32>);
+
+    impl Columns for Row<'_> {
+        const TEXTS: &'static [&'static str] = &["name"];
+        const OTHERS: &'static [&'static str] = &["dear"];
+
+        fn column(&self, name: &str) -> Value {
+            self.1.set(self.1.get() + u32::from(name == "dear"));
+            self.0.into()
         }
+    }
+
+    #[test]
+    fn of_a_long_list_only_the_page_is_described() {
+        let made = std::cell::Cell::new(0);
+        let page = |query: &str| {
+            let rows = ["ab", "c", "Bb", "b"].map(|name| Row(name, &made));
+            List::new(&Query::parse(query)).unwrap().page_of(Vec::from(rows))
+        };
+        let found = page("q=b&sort=-name&limit=1&fields=name").unwrap();
+        assert_eq!([&found["items"], &found["total"]], [&json!([{ "name": "Bb" }]), &json!(3)]);
+        assert_eq!(made.get(), 1);
+        assert!(page("sort=size").is_err());
     }
 }

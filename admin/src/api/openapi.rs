@@ -273,7 +273,13 @@ fn query(endpoint: &str) -> Vec<(&'static str, &'static str)> {
         }
         _ => return Vec::new(),
     };
-    let all = [("q", "string"), ("sort", "string"), ("cursor", "string"), ("limit", "integer")];
+    let all = [
+        ("q", "string"),
+        ("sort", "string"),
+        ("fields", "string"),
+        ("cursor", "string"),
+        ("limit", "integer"),
+    ];
     own.iter().copied().chain(all).collect()
 }
 
