@@ -296,9 +296,7 @@ pub(crate) async fn serve(endpoint: &Endpoint, call: Call) -> Outcome {
         [node, _] if endpoint.path.starts_with("/connections/") => {
             plane.control.nodes().iter().any(|n| n["name"] == **node).then(|| node.clone())
         }
-        [account, stream, ..]
-            if reads_stream || (endpoint.name == "streams::put" && call.is_rehearsal()) =>
-        {
+        [account, stream, ..] if reads_stream || endpoint.name == "streams::put" => {
             plane.leader_of(account, stream).await
         }
         _ => None,

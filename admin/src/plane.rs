@@ -82,6 +82,8 @@ pub struct Plane {
     pub connections: Marks,
     /// The servers at the last look at the streams.
     pub(crate) there: Mutex<Value>,
+    /// See [`Plane::edit`].
+    editing: [tokio::sync::Mutex<()>; 32],
     pulse: Mutex<Pulse>,
     /// When the API was last used, ns.
     used: AtomicI64,
@@ -126,6 +128,7 @@ impl Plane {
             accounts: Marks::default(),
             connections: Marks::default(),
             there: Mutex::default(),
+            editing: Default::default(),
             pulse: Mutex::default(),
             used: AtomicI64::new(0),
             requests: AtomicU64::new(0),
@@ -169,6 +172,13 @@ impl Plane {
             }
             self.share_sessions().await;
         }
+    }
+
+    /// Has other edits of a stream and its consumers wait, from the look at an ETag to the change.
+    /// They all come to the stream's leader.
+    pub(crate) async fn edit(&self, stream: &str) -> tokio::sync::MutexGuard<'_, ()> {
+        let sum: usize = stream.bytes().map(usize::from).sum();
+        self.editing[sum % self.editing.len()].lock().await
     }
 
     /// Whether it was started by `gust serve`.

@@ -163,6 +163,7 @@ pub async fn put(call: Call) -> Outcome {
     if config["name"].is_null() {
         config["name"] = name.into();
     }
+    let _alone = call.plane.edit(stream).await;
     let before = match read(&call, [account, stream, name]).await {
         Ok(consumer) => Some(consumer),
         // 10014: no such consumer.

@@ -247,6 +247,7 @@ pub async fn put(call: Call) -> Outcome {
     if config["name"].is_null() {
         config["name"] = name.into();
     }
+    let _alone = call.plane.edit(name).await;
     let before = current(&call, account, name).await?;
     let goal = goal(&call, before.as_ref().and_then(|b| b["etag"].as_str()))?;
     let old = before.as_ref().map_or(Value::Null, |b| b["config"].clone());
