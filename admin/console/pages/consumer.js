@@ -180,6 +180,8 @@ function Actions({ of, address, reload }) {
       : html`<button class="btn" onClick=${pause}><${Icon} name="pause" />Pause</button>`}
     <a class="btn" href=${to`consumers/${account}/${stream}/${name}/edit`}><${Icon} name="edit" />Edit</a>
     <${More} items=${[["retry", "Reset position", () => reset(of, address, reload)],
+      ...(of.info.priority_groups ?? []).filter((one) => one.pinned_client_id).map(({ group }) =>
+        ["play", `Unpin the worker of ${group}`, () => post("unpin", { group }, `The next worker of ${group} takes over`)]),
       ["trash", "Delete", () => remove(of, address)]]} />`;
 }
 

@@ -179,10 +179,21 @@ function Message({ first, account, stream, onGone }) {
   }, [address]);
   const again = () => {
     letter.value = { account, subject: message.subject,
-      headers: (message.headers ?? []).map(([name, value]) => `${name}: ${value}`).join("\n"),
+      // With its Nats-Msg-Id the stream would drop it as a duplicate.
+      headers: (message.headers ?? []).filter(([name]) => !name.startsWith("Nats-"))
+        .map(([name, value]) => `${name}: ${value}`).join("\n"),
       text: message.text ?? "" };
     refine({ tab: "publish" });
   };
+  const republish = () => ask({
+    title: `Publish message ${whole(message.seq)} again?`,
+    body: "Every consumer and subscriber of its subject gets it once more, without its Nats- headers.",
+    keep: "Cancel", yes: "Republish",
+    onYes: async () => {
+      const { ack } = await call("POST", `${address}/actions/republish`, { body: {} });
+      toast(`Stored in ${ack.stream} as ${whole(ack.seq)}`);
+    },
+  });
   const remove = () => ask({
     title: `Delete message ${whole(message.seq)}?`,
     body: "It cannot be brought back. Consumers that have not read it will never get it.", keep: "Keep it",
@@ -200,9 +211,9 @@ function Message({ first, account, stream, onGone }) {
       <dt>Size</dt><dd>${bytes(message.size)}</dd></dl>
     <${Headers} headers=${message.headers} /><${Payload} message=${message} />
     ${mayChange.value && html`
-      <div class="row wrap under">
+      <div class="row wrap under"><button class="btn s" onClick=${republish}>Republish</button>
         ${message.text != null && !message.truncated
-          && html`<button class="btn s" onClick=${again}>Edit and publish again</button>`}
+          && html`<button class="btn s" onClick=${again}>Edit and republish</button>`}
       <button class="btn s danger" onClick=${remove}>Delete</button></div>`}`;
 }
 

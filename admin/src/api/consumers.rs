@@ -6,7 +6,7 @@ use super::list::{Columns, List};
 use super::streams::tagged;
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
-use crate::control::{ConsumerFacts, Message};
+use crate::control::{ConsumerFacts, Message, Reading};
 use crate::history::short;
 use crate::problem::Problem;
 use crate::time::{self, SECOND, now};
@@ -123,13 +123,29 @@ async fn read(call: &Call, [account, stream, name]: [&str; 3]) -> Result<Value, 
     if let Some((row, c, pace)) = found {
         let unacked = call.plane.control.unacked(account, stream, name).await;
         document = Row(row, &c, pace).describe();
-        document["diagnosis"] = diagnose(&c, pace, &unacked);
+        document["diagnosis"] = diagnose(&c, pace, &unacked, misses_all(call, row, &c).await);
     }
     document["created_at"] = info["created"].clone();
     document["config"] = info["config"].clone();
     document["info"] = info;
     document["etag"] = tag.into();
     Ok(document)
+}
+
+/// Whether a consumer has never had work because its filters match none of the stored messages.
+async fn misses_all(call: &Call, stream: &StreamRow, c: &ConsumerFacts) -> bool {
+    let s = &stream.facts;
+    if c.filters.is_empty() || c.pending > 0 || c.delivered > 0 || s.messages == 0 {
+        return false;
+    }
+    for subject in c.filters.clone() {
+        let reading = Reading { subject, most: 1, ..Reading::default() };
+        let page = call.plane.control.read(&s.account, &s.name, reading).await;
+        if !page.is_ok_and(|page| page.messages.is_empty() && page.next.is_none()) {
+            return false;
+        }
+    }
+    true
 }
 
 /// A consumer of the last look at all with its numbers of this moment.
@@ -301,6 +317,30 @@ pub async fn reset(call: Call) -> Outcome {
     let body = seq.map_or(Value::Null, |seq| json!({ "seq": seq }));
     ask(&call, account, &format!("CONSUMER.RESET.{stream}.{name}"), &body).await?;
     told(&call, "reset", "Reset");
+    Ok(tagged(200, &read(&call, [account, stream, name]).await?))
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Unpin {
+    group: String,
+}
+
+/// `POST …/actions/unpin`
+pub async fn unpin(call: Call) -> Outcome {
+    let [account, stream, name] = names(&call)?;
+    let Unpin { group } = call.body()?;
+    let c = read(&call, [account, stream, name]).await?;
+    let mut groups = c["info"]["priority_groups"].as_array().into_iter().flatten();
+    let Some(found) = groups.find(|g| g["group"] == group) else {
+        return Err(Problem::missing(format!("{name} has no priority group {group}")));
+    };
+    if call.is_rehearsal() {
+        return would("pinned_client_id", found["pinned_client_id"].clone(), Value::Null);
+    }
+    let what = format!("CONSUMER.UNPIN.{stream}.{name}");
+    ask(&call, account, &what, &json!({ "group": group })).await?;
+    told(&call, "unpin", &format!("Unpinned the worker of group {group} of"));
     Ok(tagged(200, &read(&call, [account, stream, name]).await?))
 }
 

@@ -52,8 +52,9 @@ fn long(ns: i64) -> String {
     }
 }
 
-/// What was checked, what is wrong, and what can be done.
-pub fn diagnose(c: &ConsumerFacts, pace: &Pace, unacked: &[Unacked]) -> Value {
+/// What was checked, what is wrong, and what can be done. `misses_all`: its filters match no
+/// stored message.
+pub fn diagnose(c: &ConsumerFacts, pace: &Pace, unacked: &[Unacked], misses_all: bool) -> Value {
     let (state, text) = state(c, pace);
     let first = unacked.first();
     let poison = first.filter(|m| m.deliveries >= OFTEN && pace.stuck_since.is_some());
@@ -72,15 +73,38 @@ pub fn diagnose(c: &ConsumerFacts, pace: &Pace, unacked: &[Unacked]) -> Value {
     if state == "stuck" {
         actions.extend(["skip", "reset"]);
     }
+    let (level, title, text) = match unnoticed(c, misses_all).filter(|_| level == "ok") {
+        Some((title, text)) => ("warn", title.to_owned(), text),
+        None => (level, title(c, state, &text, poison.is_some()), story(c, first, is_full)),
+    };
     json!({
         "level": level,
-        "title": title(c, state, &text, poison.is_some()),
-        "text": story(c, first, is_full),
+        "title": title,
+        "text": text,
         "since_at": written(pace.stuck_since.unwrap_or_default()),
         "checks": checks(c, first, is_full, poison.is_some()),
         "actions": actions,
         "message": first.map(|m| json!({ "seq": m.seq, "deliveries": m.deliveries })),
     })
+}
+
+/// Why workers miss messages although the consumer has no lag.
+fn unnoticed(c: &ConsumerFacts, misses_all: bool) -> Option<(&'static str, String)> {
+    if misses_all {
+        let text = format!(
+            "Nothing is stored under {}. Compare that with the subjects on the stream's page.",
+            c.filters.join(" or ")
+        );
+        return Some(("Its filter matches no stored message", text));
+    }
+    // What was given up still counts as redelivered, and no longer as waiting.
+    let given_up = c.redelivered.checked_sub(c.ack_pending).filter(|n| *n > 0)?;
+    let text = format!(
+        "At least {} reached the limit of deliveries without an acknowledgement. Publish them \
+         again or reset the position when the workers can handle them.",
+        grouped(given_up)
+    );
+    Some(("Messages were given up", text))
 }
 
 fn title(c: &ConsumerFacts, state: &str, text: &str, poison: bool) -> String {
@@ -184,7 +208,7 @@ mod tests {
         };
         let stuck = Pace { stuck_since: Some(now() - 300 * SECOND), ..Pace::default() };
         let held = [Unacked { seq: 7, deliveries: 82, delivery: 90, stored_at: 1 }];
-        let found = diagnose(&full, &stuck, &held);
+        let found = diagnose(&full, &stuck, &held, false);
         assert_eq!(found["level"], "bad");
         assert_eq!(found["title"], "One message is never acknowledged and holds the others");
         assert_eq!(
@@ -198,7 +222,7 @@ mod tests {
             found["checks"].as_array().unwrap().iter().filter(|c| c["ok"] == false).collect();
         assert_eq!(failed.iter().map(|c| &c["id"]).collect::<Vec<_>>(), ["first", "ack_pending"]);
         let alone = ConsumerFacts { pending: 5, ..ConsumerFacts::default() };
-        let found = diagnose(&alone, &Pace::default(), &[]);
+        let found = diagnose(&alone, &Pace::default(), &[], false);
         assert_eq!(found["level"], "warn");
         assert_eq!(found["title"], "No worker asks for messages");
     }

@@ -103,7 +103,8 @@ pub fn news(plane: &Plane, query: &str, seen: &Seen) -> News {
 /// A subscription that ends when it is dropped, and what comes of it.
 type Tail = (Box<dyn Any + Send + Sync>, mpsc::Receiver<Message>);
 
-fn tail(call: &Call, account: &str, subject: &str) -> Result<Tail, Problem> {
+/// Subscribes for somebody who may.
+pub fn tail(call: &Call, account: &str, subject: &str) -> Result<Tail, Problem> {
     super::messages::may_enter(call, account)?;
     let (tx, rx) = mpsc::channel(TAILED);
     if subject.is_empty() || subject.split('.').any(str::is_empty) {

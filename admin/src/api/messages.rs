@@ -1,6 +1,7 @@
 //! Messages: looking at stored ones without side effects, publishing, requests.
 
-use super::jetstream::{missing_account, token};
+use super::jetstream::{missing_account, token, would};
+use super::list::List;
 use super::{Call, Outcome, json};
 use crate::audit::Entry;
 use crate::control::{Message, Reading, Stored, Unanswered};
@@ -8,9 +9,12 @@ use crate::problem::{Kind, Problem};
 use crate::query::Query;
 use crate::session::{Role, Who};
 use crate::time::{self, now};
+use bytes::Bytes;
 use data_encoding::BASE64;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Messages on a page unless asked otherwise, and at most.
 const PAGE: (i64, i64) = (50, 500);
@@ -24,6 +28,8 @@ const AT_ONCE: usize = 256;
 const SHOWN: usize = 4 << 10;
 /// Longest wait for an answer, ms.
 const LONGEST: u64 = 30_000;
+/// Most subjects of a sample, and how long it takes.
+const SAMPLE: (usize, Duration) = (500, Duration::from_secs(1));
 
 /// What a stored message has to have to be shown.
 struct Wanted {
@@ -153,13 +159,69 @@ fn may_read(call: &Call) -> bool {
 
 /// `GET …/messages/{seq}`
 pub async fn get(call: Call) -> Outcome {
+    Ok(json(200, &shown(&of_path(&call).await?, may_read(&call), usize::MAX)))
+}
+
+async fn of_path(call: &Call) -> Result<Stored, Problem> {
     let (account, stream) = (&call.params[0], token("stream", &call.params[1])?);
     let missing = || Problem::missing(format!("{stream} has no message {}", call.params[2]));
     let seq: u64 = call.params[2].parse().map_err(|_| missing())?;
     let reading = Reading { from: Some(seq), most: 1, ..Reading::default() };
     let page = call.plane.control.read(account, stream, reading).await.map_err(Problem::missing)?;
-    let found = page.messages.first().filter(|m| m.seq == seq).ok_or_else(missing)?;
-    Ok(json(200, &shown(found, may_read(&call), usize::MAX)))
+    page.messages.into_iter().find(|m| m.seq == seq).ok_or_else(missing)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Republish {
+    subject: Option<String>,
+}
+
+/// `POST …/messages/{seq}/actions/republish`
+pub async fn republish(call: Call) -> Outcome {
+    let Republish { subject } = call.body()?;
+    let (account, stream) = (&call.params[0], &call.params[1]);
+    let Stored { seq, message: old, .. } = of_path(&call).await?;
+    let subject = subject.unwrap_or_else(|| String::from_utf8_lossy(&old.subject).into_owned());
+    let mut headers = headers(&old.headers);
+    // Orders to the server would have it dropped as a duplicate, refused, or purge the stream again.
+    headers.retain(|(name, _)| !name.starts_with("Nats-"));
+    let send = Outgoing { subject, headers, ..Outgoing::default() };
+    let message = Message { payload: old.payload, ..send.message()? };
+    if call.is_rehearsal() {
+        return would("published", Value::Null, send.subject.into());
+    }
+    // Before it is sent: subscribers get it also when no stream answers.
+    call.note(Entry {
+        action: "republish",
+        object: format!("message {seq} of {stream}"),
+        account: account.clone(),
+        text: format!("Sent message {seq} of {stream} in {account} again to {:.200}", send.subject),
+        changes: Vec::new(),
+    });
+    store(&call, account, message).await
+}
+
+/// `GET /accounts/{a}/recent-subjects`: listens for a moment, so that publishers pay nothing while
+/// nobody asks.
+pub async fn recent_subjects(call: Call) -> Outcome {
+    let (query, mut seen) = (call.query(), BTreeMap::<Bytes, u64>::new());
+    let filter = Some(query.get("filter")).filter(|f| !f.is_empty()).unwrap_or(">");
+    let list = List::new(&query)?;
+    let (_subscription, mut messages) = super::events::tail(&call, &call.params[0], filter)?;
+    let listen = async {
+        while seen.len() < SAMPLE.0
+            && let Some(m) = messages.recv().await
+        {
+            if !m.subject.starts_with(b"_INBOX.") && !m.subject.starts_with(b"$JS.") {
+                *seen.entry(Bytes::copy_from_slice(&m.subject)).or_default() += 1;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(SAMPLE.1, listen).await;
+    let rows =
+        seen.iter().map(|(s, n)| json!({ "subject": String::from_utf8_lossy(s), "messages": n }));
+    Ok(json(200, &Value::Object(list.page(rows.collect())?)))
 }
 
 fn shown(m: &Stored, may_read: bool, most: usize) -> Value {
@@ -207,7 +269,7 @@ fn headers(raw: &[u8]) -> Vec<(String, String)> {
     lines.map(|(k, v)| (k.to_owned(), v.trim().to_owned())).collect()
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Outgoing {
     subject: String,
@@ -300,7 +362,12 @@ pub async fn publish(call: Call) -> Outcome {
         let receivers = receivers.ok_or_else(|| missing_account(account))?;
         return Ok(json(200, &json!({ "receivers": receivers, "ack": null })));
     }
-    let answer = request(&call, account, message, LONGEST / 3).await?;
+    store(&call, account, message).await
+}
+
+/// Publishes, and answers with the ack of a stream.
+async fn store(call: &Call, account: &str, message: Message) -> Outcome {
+    let answer = request(call, account, message, LONGEST / 3).await?;
     let ack: Value = serde_json::from_slice(&answer.payload).unwrap_or_default();
     if let Some(error) = ack.get("error") {
         return Err(Problem::jetstream(error));

@@ -19,6 +19,7 @@ mod backup;
 pub mod connections;
 mod consumers;
 mod credentials;
+mod definitions;
 mod diagnosis;
 pub mod events;
 pub mod jetstream;
@@ -116,6 +117,7 @@ endpoints! {
     GET "/alerts/rules.yaml" VIEWER, server::rules, false, "Alert rules for Prometheus";
     GET "/config" VIEWER, server::config, false, "Settings that differ from the defaults";
     POST "/config/actions/reload" OPERATOR, server::reload, true, "Reads the configuration file again";
+    GET "/definitions" VIEWER, definitions::export, false, "Settings, accounts, streams and consumers, without secrets";
     GET "/connections" VIEWER, connections::list, false, "Connections, open or closed lately";
     GET "/connections/{node}/{cid}" VIEWER, connections::get, false, "A connection with its subscriptions";
     POST "/connections/{node}/{cid}/actions/kick" OPERATOR, connections::kick, true, "Closes a connection";
@@ -133,6 +135,7 @@ endpoints! {
     GET "/accounts/{a}/connection" VIEWER, accounts::connection, false, "How to connect to an account";
     POST "/accounts/{a}/publish" OPERATOR, messages::publish, false, "Publishes a message";
     POST "/accounts/{a}/request" OPERATOR, messages::ask, false, "Sends a request and waits for the answer";
+    GET "/accounts/{a}/recent-subjects" VIEWER, messages::recent_subjects, false, "Subjects that pass by within a second";
     GET "/streams" VIEWER, streams::list, false, "Streams of all accounts";
     GET "/accounts/{a}/streams/{s}" VIEWER, streams::get, false, "A stream";
     PUT "/accounts/{a}/streams/{s}" OPERATOR, streams::put, true, "Creates or edits a stream";
@@ -148,6 +151,7 @@ endpoints! {
     GET "/accounts/{a}/streams/{s}/messages" VIEWER, messages::browse, false, "Stored messages, without side effects";
     GET "/accounts/{a}/streams/{s}/messages/{seq}" VIEWER, messages::get, false, "A stored message";
     DELETE "/accounts/{a}/streams/{s}/messages/{seq}" OPERATOR, streams::delete_message, true, "Deletes a message";
+    POST "/accounts/{a}/streams/{s}/messages/{seq}/actions/republish" OPERATOR, messages::republish, true, "Publishes a stored message again";
     GET "/consumers" VIEWER, consumers::list, false, "Consumers of all accounts";
     GET "/accounts/{a}/streams/{s}/consumers/{c}" VIEWER, consumers::get, false, "A consumer with its diagnosis";
     PUT "/accounts/{a}/streams/{s}/consumers/{c}" OPERATOR, consumers::put, true, "Creates or edits a consumer";
@@ -156,6 +160,7 @@ endpoints! {
     POST "/accounts/{a}/streams/{s}/consumers/{c}/actions/resume" OPERATOR, consumers::resume, true, "Ends a pause";
     POST "/accounts/{a}/streams/{s}/consumers/{c}/actions/reset" OPERATOR, consumers::reset, true, "Delivers again from a message on";
     POST "/accounts/{a}/streams/{s}/consumers/{c}/actions/skip" OPERATOR, consumers::skip, true, "Gives up one message for this consumer";
+    POST "/accounts/{a}/streams/{s}/consumers/{c}/actions/unpin" OPERATOR, consumers::unpin, true, "Lets another worker of a priority group take over";
     GET "/metrics/catalog" VIEWER, metrics::catalog, false, "Which numbers there are over time";
     GET "/metrics/query" VIEWER, metrics::query, false, "Numbers over time";
     GET "/logs" VIEWER, metrics::logs, false, "The last lines of the log";

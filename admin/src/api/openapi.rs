@@ -189,6 +189,8 @@ fn body(endpoint: &str) -> Option<&'static [Field]> {
         ],
         "consumers::pause" => &[("until_at", "string", false), ("for_s", "integer", false)],
         "consumers::reset" => &[("seq", "integer", false)],
+        "consumers::unpin" => &[("group", "string", true)],
+        "messages::republish" => &[("subject", "string", false)],
         "consumers::skip" => &[("seq", "integer", true)],
         "streams::put" | "consumers::put" | "backup::restore" => return None,
         _ => managed_body(endpoint),
@@ -240,7 +242,7 @@ fn query(endpoint: &str) -> Vec<(&'static str, &'static str)> {
         "connections::list" => {
             &[("node", "string"), ("user", "string"), ("account", "string"), ("state", "string")]
         }
-        "streams::subjects" => &[("filter", "string")],
+        "streams::subjects" | "messages::recent_subjects" => &[("filter", "string")],
         "nodes::list" | "credentials::list" | "accounts::list" | "people::users"
         | "people::tokens" | "metrics::audit" => &[],
         "accounts::delete"
@@ -259,7 +261,9 @@ fn query(endpoint: &str) -> Vec<(&'static str, &'static str)> {
             let numbers = ["seq", "limit"].map(|name| (name, "integer"));
             return text.map(|name| (name, "string")).into_iter().chain(numbers).collect();
         }
-        "metrics::query" => return ["range", "ids", "stream"].map(|n| (n, "string")).to_vec(),
+        "metrics::query" => {
+            return ["range", "ids", "stream", "consumer"].map(|n| (n, "string")).to_vec();
+        }
         "metrics::logs" => {
             let text = ["node", "level", "component", "q"].map(|name| (name, "string"));
             return text
