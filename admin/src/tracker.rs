@@ -16,16 +16,18 @@ const FRESH: i64 = 2 * SECOND;
 /// Least time that a rate is measured over, ns.
 const SPAN: i64 = 5 * SECOND;
 /// Time between two rows of a stream's history, seconds.
-const STEP: i64 = 60;
+pub const STEP: i64 = 60;
 /// Rows of a stream's history: six hours.
 const ROWS: usize = 360;
-/// Streams with a history; beyond it the others have none.
+/// Streams with a history, and durable consumers that have had work; beyond it the others have none.
 const MAX_HISTORIES: usize = 1000;
 /// A consumer without progress for so long is stuck, ns.
 const STUCK: i64 = 60 * SECOND;
 
 /// What is kept of a stream over time: ids of its history.
 pub const STREAM_METRICS: [&str; 4] = ["messages", "bytes", "in_msgs_per_s", "lag"];
+/// The same of a consumer.
+pub const CONSUMER_METRICS: [&str; 2] = ["lag", "out_msgs_per_s"];
 
 /// All streams at one moment.
 #[derive(Debug, Default)]
@@ -123,6 +125,7 @@ struct Progress {
     mark: Mark,
     floor: u64,
     moved: i64,
+    history: Option<Ring<{ CONSUMER_METRICS.len() }>>,
 }
 
 #[derive(Debug)]
@@ -178,17 +181,19 @@ impl Tracker {
         self.past.lock().last.clone()
     }
 
-    /// The history of a stream.
+    /// The history of a stream or, unless that name is empty, of one of its consumers.
     pub fn history(
         &self,
-        account: &str,
-        stream: &str,
+        [account, stream, consumer]: [&str; 3],
         seconds: i64,
         ids: &[usize],
     ) -> Option<Columns> {
         let past = self.past.lock();
         let track = past.streams.get(&(account.to_owned(), stream.to_owned()))?;
-        Some(track.history.as_ref()?.columns(seconds, ids, None))
+        Some(match consumer {
+            "" => track.history.as_ref()?.columns(seconds, ids, None),
+            name => track.consumers.get(name)?.history.as_ref()?.columns(seconds, ids, None),
+        })
     }
 }
 
@@ -201,6 +206,9 @@ impl Past {
         let mut before = std::mem::take(&mut self.streams);
         let histories = before.values().filter(|t| t.history.is_some()).count();
         let mut room = MAX_HISTORIES.saturating_sub(histories);
+        let consumers = before.values().flat_map(|t| t.consumers.values());
+        let histories = consumers.filter(|p| p.history.is_some()).count();
+        let mut room_for_consumers = MAX_HISTORIES.saturating_sub(histories);
         let rows = streams.into_iter().map(|facts| {
             let name = (facts.account.clone(), facts.name.clone());
             let mut track = before.remove(&name).unwrap_or_else(|| Track {
@@ -208,7 +216,7 @@ impl Past {
                 history: take_one(&mut room).then(|| Ring::new(STEP, ROWS)),
                 consumers: HashMap::new(),
             });
-            let row = track.next(facts, now);
+            let row = track.next(facts, now, &mut room_for_consumers);
             self.streams.insert(name, track);
             row
         });
@@ -225,7 +233,7 @@ fn take_one(room: &mut usize) -> bool {
 }
 
 impl Track {
-    fn next(&mut self, facts: StreamFacts, now: i64) -> StreamRow {
+    fn next(&mut self, facts: StreamFacts, now: i64, room: &mut usize) -> StreamRow {
         if facts.leader.is_none() {
             // Nobody told its numbers: they did not fall to 0.
             return StreamRow { facts, in_msgs_per_s: None, paces: Vec::new() };
@@ -234,8 +242,16 @@ impl Track {
         self.mark = Some(mark);
         let mut before = std::mem::take(&mut self.consumers);
         let paces = facts.consumers.iter().map(|c| {
-            let progress = Progress::next(before.remove(&c.name), c, now);
+            let mut progress = Progress::next(before.remove(&c.name), c, now);
             let rates = progress.mark.rates;
+            let has_had_work = c.pending > 0 || c.delivered > 0;
+            if progress.history.is_none() && c.durable && has_had_work && take_one(room) {
+                progress.history = Some(Ring::new(STEP, ROWS));
+            }
+            if let Some(history) = &mut progress.history {
+                let out = rates.map_or(f32::NAN, |r| r.0 as f32);
+                history.push(now / SECOND, [c.pending as f32, out]);
+            }
             // Deliveries without an answer: either all that are allowed, or the rest of them.
             let waits = c.acks && c.ack_pending > 0 && c.paused_for.is_none();
             let pace = Pace {
@@ -270,7 +286,7 @@ impl Progress {
             Some(_) => now,
             None => c.acked_at.max(c.delivered_at).unwrap_or(now),
         };
-        Progress { mark, floor: c.ack_floor, moved }
+        Progress { mark, floor: c.ack_floor, moved, history: before.and_then(|p| p.history) }
     }
 }
 

@@ -128,20 +128,23 @@ function Numbers({ of }) {
 
 const KEPT = 400;
 
-/** Lag and deliveries since this page was opened: the server keeps no history of consumers. */
+/** Lag and deliveries: a point a minute from the server, then one for each look of this page. */
 function History({ of }) {
-  const [past, setPast] = useState({ t: [], lag: [], out: [], unanswered: [] });
+  const [seen, setSeen] = useState([]);
   useEffect(() => {
-    const add = (list, value) => [...list.slice(1 - KEPT), value];
-    setPast((old) => ({ t: add(old.t, Date.now() / 1000), lag: add(old.lag, of.lag),
-      out: add(old.out, of.out_msgs_per_s), unanswered: add(old.unanswered, of.info.num_ack_pending) }));
+    setSeen((old) => [...old.slice(1 - KEPT), [Date.now() / 1000, of.lag, of.out_msgs_per_s]]);
   }, [of]);
+  const { data } = useData("metrics/query",
+    { range: "1h", stream: `${of.account}/${of.stream}`, consumer: of.name, ids: "lag,out_msgs_per_s" }, 60000);
+  const kept = data?.t.map((t, i) => [t, ...data.series.map((one) => one.v[i])]) ?? [];
+  const points = [...kept.filter(([t]) => t < seen[0]?.[0]), ...seen];
+  const [t, lag, out] = [0, 1, 2].map((i) => points.map((point) => point[i]));
   return html`<div class="stack">
-    <${Chart} title="Lag" side="messages not yet delivered, since you opened this page" height=${150}
+    <${Chart} title="Lag" side="messages not yet delivered, last hour" height=${150}
       none="The line begins now." format=${whole}
-      times=${past.t} series=${[{ name: "Lag", values: past.lag }]} />
-    <${Chart} title="Delivered" side="per second" height=${130} none="The line begins now." unit="/s" times=${past.t}
-      series=${[{ name: "Out", values: past.out }]} />
+      times=${t} series=${[{ name: "Lag", values: lag }]} />
+    <${Chart} title="Delivered" side="per second" height=${130} none="The line begins now." unit="/s" times=${t}
+      series=${[{ name: "Out", values: out }]} />
   </div>`;
 }
 

@@ -2,13 +2,13 @@
 
 use super::{Call, Outcome, json};
 use crate::cluster::Question;
-use crate::history::{METRICS, RANGES, merged};
+use crate::history::{Columns, METRICS, RANGES, merged};
 use crate::logs::{COMPONENTS, Wanted};
 use crate::plane::Plane;
 use crate::problem::Problem;
 use crate::query::Query;
 use crate::spool;
-use crate::tracker::STREAM_METRICS;
+use crate::tracker::{CONSUMER_METRICS, STEP, STREAM_METRICS};
 use serde_json::{Value, json};
 
 /// Lines of the log unless asked otherwise, and at most.
@@ -34,16 +34,23 @@ pub async fn query(call: Call) -> Outcome {
     let range = RANGES.iter().find(|(id, _)| *id == range);
     let (_, seconds) =
         range.ok_or_else(|| Problem::invalid(format!("range is one of {}", names.join(", "))))?;
+    let consumer = query.get("consumer");
     let known: Vec<&str> = match query.get("stream") {
         "" => METRICS.iter().map(|(id, ..)| *id).collect(),
-        _ => STREAM_METRICS.to_vec(),
+        _ if consumer.is_empty() => STREAM_METRICS.to_vec(),
+        _ => CONSUMER_METRICS.to_vec(),
     };
     let columns = columns(query.get("ids"), &known)?;
     let ids: Vec<&str> = columns.iter().map(|i| known[*i]).collect();
     let found = match query.get("stream").rsplit_once('/') {
         Some((account, stream)) => {
-            let found = call.plane.tracker.history(account, stream, *seconds, &columns);
-            found.ok_or_else(|| Problem::missing(format!("No history of {stream} in {account}")))?
+            let found = call.plane.tracker.history([account, stream, consumer], *seconds, &columns);
+            // What is new, or beyond the limit, has no points.
+            found.unwrap_or(Columns {
+                step: STEP,
+                times: Vec::new(),
+                values: vec![Vec::new(); ids.len()],
+            })
         }
         None if !query.get("stream").is_empty() => {
             return Err(Problem::invalid("stream is ACCOUNT/NAME"));
