@@ -51,14 +51,13 @@ impl Exposition {
                 if i > 0 {
                     self.0.push(',');
                 }
-                let _ = write!(self.0, "{k}=\"");
-                for c in v.chars() {
-                    match c {
-                        '\\' => self.0.push_str("\\\\"),
-                        '"' => self.0.push_str("\\\""),
-                        '\n' => self.0.push_str("\\n"),
-                        c => self.0.push(c),
+                self.0.push_str(k);
+                self.0.push_str("=\"");
+                match v.bytes().any(|c| matches!(c, b'\\' | b'"' | b'\n')) {
+                    true => {
+                        self.0 += &v.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
                     }
+                    false => self.0.push_str(v),
                 }
                 self.0.push('"');
             }

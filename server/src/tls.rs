@@ -206,6 +206,22 @@ impl Prepared {
 }
 
 impl TlsState {
+    /// When the certificate of each listener ends, ns since the epoch.
+    pub fn expiries(&self) -> impl Iterator<Item = (&'static str, i64)> {
+        let of = |tls: &ArcSwapOption<ListenerTls>| tls.load_full()?.settings.not_after;
+        let of_peers = |tls: &ArcSwapOption<RouteTls>| tls.load_full()?.listener.settings.not_after;
+        let all = [
+            ("client", of(&self.clients)),
+            ("mqtt", of(&self.mqtt)),
+            ("websocket", of(&self.websocket)),
+            ("admin", of(&self.admin)),
+            ("leafnode", of(&self.leafnodes)),
+            ("cluster", of_peers(&self.routes)),
+            ("gateway", of_peers(&self.gateways)),
+        ];
+        all.into_iter().filter_map(|(listener, at)| Some((listener, at?)))
+    }
+
     /// Puts `prepared` in force for new connections.
     pub fn install(&self, prepared: Prepared) {
         for w in &prepared.warnings {

@@ -54,3 +54,47 @@ tests:
       exp_annotations:
         summary: grows of stream S falls behind
         description: Add workers to the consumer, or see why they are slow.
+- name: What is stuck, behind, restless or about to end is told from what is only busy.
+  interval: 1m
+  input_series:
+  - { series: 'gust_consumer_ack_pending{stream="S", consumer="held"}', values: "5x30" }
+  - { series: 'gust_consumer_ack_floor{stream="S", consumer="held"}', values: "7x30" }
+  - { series: 'gust_consumer_ack_pending{stream="S", consumer="busy"}', values: "5x30" }
+  - { series: 'gust_consumer_ack_floor{stream="S", consumer="busy"}', values: "7+1x30" }
+  - { series: 'nats_stream_mirror_lag{stream_name="M"}', values: "2000x30" }
+  - { series: 'jetstream_stream_source_lag{stream_name="N"}', values: "9x30" }
+  - { series: 'gust_raft_leader_changes_total{instance="a"}', values: "0+10x30" }
+  - { series: 'gust_raft_replicas{instance="a"}', values: "3x30" }
+  - { series: 'gust_raft_leader_changes_total{instance="b"}', values: "0x25 900x5" }
+  - { series: 'gust_raft_replicas{instance="b"}', values: "900x30" }
+  - { series: 'gust_certificate_expiry_time_seconds{instance="a", listener="client"}', values: "900000x30" }
+  alert_rule_test:
+  - { eval_time: 30m, alertname: GustCertificateEnds }
+  - eval_time: 30m
+    alertname: GustCertificateEndsSoon
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: a, listener: client }
+      exp_annotations:
+        summary: The client certificate of a ends within 30 days
+        description: Renew it and reload the server; no restart is needed.
+  - eval_time: 30m
+    alertname: GustConsumerStuck
+    exp_alerts:
+    - exp_labels: { severity: warning, stream: S, consumer: held }
+      exp_annotations:
+        summary: held of stream S does not get on
+        description: Its page in the console names the message that holds it.
+  - eval_time: 30m
+    alertname: GustMirrorBehind
+    exp_alerts:
+    - exp_labels: { severity: warning, stream_name: M }
+      exp_annotations:
+        summary: M is 2000 messages behind its origin
+        description: nats stream info shows the origin and its error.
+  - eval_time: 30m
+    alertname: GustLeadersChangeOften
+    exp_alerts:
+    - exp_labels: { severity: warning, instance: a }
+      exp_annotations:
+        summary: Groups on a change their leader again and again
+        description: Look for a slow disk, a starved processor or a bad link; gust doctor names what it sees.

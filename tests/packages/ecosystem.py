@@ -78,6 +78,7 @@ def dashboards(pods):
     query of our board and of the exporter's boards returns data, and each metric of an alert."""
     queries = [query for _, query in dashboard_queries()]
     queries += sorted(set(re.findall(r"\bgust_\w+", (CHART / "files" / "alerts.yaml").read_text())))
+    queries.remove("gust_certificate_expiry_time_seconds")  # These pods have no TLS; tests of the console do.
     for board in ("grafana-nats-dash.json", "grafana-jetstream-dash.json"):
         text = (Path(os.environ["EXPORTER_SOURCE"]) / "walkthrough" / board).read_text()
         found = [json.loads(query) for query in re.findall(r'"expr": (".+")', text)]
@@ -101,6 +102,16 @@ def dashboards(pods):
               "--web.listen-address=127.0.0.1:9090")
         for query in queries:
             until(lambda: ask(query), f"there is data for {query}", 60)
+        lint(f"http://{pods[0].address}:8222/metrics?jsz=all")
+
+
+def lint(url):
+    """promtool reads the metrics, and objects only to names that have to be the exporter's."""
+    with urllib.request.urlopen(url, timeout=60) as answer:
+        text = answer.read().decode()
+    done = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True)
+    inherited = re.compile(r"(gnatsd|jetstream)_\w+ .*(suffix|abbreviated units)$")
+    equal([line for line in done.stderr.splitlines() if not inherited.match(line)], [], "promtool's findings")
 
 
 def ask(query):

@@ -4,7 +4,7 @@
 //! `?prefix=nats` renames them as its flag does. Of consumers there are the durable ones with what
 //! the dashboards use; `?jsz=all` gives all of them, with more families and labels.
 
-use super::{healthz, subsz, topology, varz};
+use super::{accountz, gatewayz, healthz, leafz, subsz, topology, varz};
 use crate::jetstream::shell::Member;
 use crate::jetstream::visit::look;
 use crate::jetstream::{JetStream, cluster};
@@ -13,10 +13,11 @@ use gust_admin::exposition::{Exposition, Kind};
 use gust_admin::query::Query;
 use gust_jetstream::stream::is_public;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Streams, and consumers, that get series of their own. The rest is counted.
-const MAX_OBJECTS: usize = 20_000;
+pub(super) const MAX_OBJECTS: usize = 20_000;
 const SERVER: [&str; 6] = [
     "total_streams",
     "total_consumers",
@@ -48,6 +49,27 @@ const CONSUMER: [&str; 8] = [
     "ack_floor_consumer_seq",
 ];
 
+/// Names of labels or families, and where a row of a monitoring page has their values.
+type Places<'a> = &'a [(&'a str, &'a str)];
+
+const ACCSTATZ: Places<'_> = &[
+    ("current_connections", "/conns"),
+    ("total_connections", "/total_conns"),
+    ("subscriptions", "/num_subscriptions"),
+    ("leaf_nodes", "/leafnodes"),
+    ("sent_messages", "/sent/msgs"),
+    ("sent_bytes", "/sent/bytes"),
+    ("received_messages", "/received/msgs"),
+    ("received_bytes", "/received/bytes"),
+    ("slow_consumers", "/slow_consumers"),
+];
+const TRAFFIC: Places<'_> = &[
+    ("conn_in_msgs", "/in_msgs"),
+    ("conn_out_msgs", "/out_msgs"),
+    ("conn_in_bytes", "/in_bytes"),
+    ("conn_out_bytes", "/out_bytes"),
+];
+
 /// Labels, and a value for each family.
 type Series<'a> = (Vec<(&'a str, &'a str)>, &'a [i64]);
 
@@ -74,6 +96,7 @@ pub async fn write(server: &Arc<Server>, query: &Query, e: &mut Exposition) -> R
     for (page, document) in documents {
         numbers(e, &format!("{core}_{page}"), &document, &server.name);
     }
+    accounts_and_links(server, core, e);
     if let Some(js) = server.jetstream.get() {
         jetstream(server, &js, of_jetstream, query.get("jsz") == "all", e).await;
     }
@@ -100,6 +123,63 @@ fn numbers(e: &mut Exposition, name: &str, value: &Value, server: &str) {
     }
 }
 
+/// `/accstatz`, `/leafz` and `/gatewayz`.
+fn accounts_and_links(server: &Server, core: &str, e: &mut Exposition) {
+    let mut page = |name: &str, rows: &Value, labels: Places<'_>, values: Places<'_>| {
+        table(e, &format!("{core}_{name}"), &server.name, rows, labels, values);
+    };
+    let labels = [("account", "/acc"), ("account_id", "/acc"), ("account_name", "/name")];
+    page("accstatz", &accountz::accstatz(server, false, &[])["account_statz"], &labels, ACCSTATZ);
+
+    let leafz = leafz::leafz(server, "", false);
+    let labels = [("account", "/account"), ("ip", "/ip"), ("port", "/port"), ("name", "/name")];
+    let values = [TRAFFIC, &[("conn_subscriptions_total", "/subscriptions")]].concat();
+    page("leafz", &leafz["leafs"], &labels, &values);
+    page("leafz", &json!([leafz["leafnodes"]]), &[], &[("conn_nodes_total", "")]);
+
+    let gatewayz = gatewayz::gatewayz(server, &gatewayz::Options::from_json(&Value::Null));
+    let labels = [("gateway_name", "/own"), ("cid", "/cid"), ("remote_gateway_name", "/remote")];
+    let more = [("conn_pending_bytes", "/pending_bytes"), ("conn_subscriptions", "/subscriptions")];
+    for way in ["outbound_gateway", "inbound_gateway"] {
+        let mut rows = Vec::new();
+        for (remote, of) in gatewayz[format!("{way}s")].as_object().into_iter().flatten() {
+            for one in of.as_array().map_or(std::slice::from_ref(of), Vec::as_slice) {
+                let mut row = one["connection"].clone();
+                (row["own"], row["remote"]) = (gatewayz["name"].clone(), json!(remote));
+                rows.push(row);
+            }
+        }
+        page(&format!("gatewayz_{way}"), &Value::Array(rows), &labels, &[TRAFFIC, &more].concat());
+    }
+}
+
+/// A family for each of `values`, with a sample for each of `rows`.
+fn table(
+    e: &mut Exposition,
+    prefix: &str,
+    server: &str,
+    rows: &Value,
+    labels: Places<'_>,
+    values: Places<'_>,
+) {
+    let Some(rows) = rows.as_array().filter(|rows| !rows.is_empty()) else { return };
+    let text = |v: &Value| v.as_str().map_or_else(|| v.to_string(), str::to_owned);
+    for (name, place) in values {
+        let name = format!("{prefix}_{name}");
+        e.family(&name, Kind::Gauge, "As on the monitoring page");
+        for row in rows.iter().take(MAX_OBJECTS) {
+            let Some(Value::Number(n)) = row.pointer(place) else { continue };
+            let texts: Vec<_> = labels
+                .iter()
+                .filter_map(|(key, at)| Some((*key, text(row.pointer(at)?))))
+                .collect();
+            let mut all = vec![("server_id", server)];
+            all.extend(texts.iter().map(|(key, text)| (*key, text.as_str())));
+            e.sample(&name, &all, n);
+        }
+    }
+}
+
 struct Row {
     group: u64,
     account: String,
@@ -107,6 +187,9 @@ struct Row {
     leader: String,
     values: [i64; STREAM.len()],
     consumers: Vec<(String, [i64; CONSUMER.len()])>,
+    is_mirror: bool,
+    /// Lag and ns of silence of what it mirrors or sources, by name and API prefix.
+    origins: BTreeMap<(String, String), [i64; 2]>,
 }
 
 fn row(m: &Member, all: bool) -> Row {
@@ -128,7 +211,16 @@ fn row(m: &Member, all: bool) -> Row {
     });
     let [msgs, bytes, first, last, subjects] =
         [s.msgs, s.bytes, s.first_seq, s.last_seq, s.subjects].map(|n| n as i64);
+    let mut origins = BTreeMap::<_, [i64; 2]>::new();
+    for o in m.stream.origins_info(now) {
+        // One stream can be a source several times, with different filters.
+        let key = (o.name, o.external.map(|external| external.api).unwrap_or_default());
+        let sum = origins.entry(key).or_insert([0, -1]);
+        *sum = [sum[0].saturating_add_unsigned(o.lag), sum[1].max(o.active)];
+    }
     Row {
+        is_mirror: config.mirror.is_some(),
+        origins,
         group: m.group_id(),
         account: m.account.name.clone(),
         name: config.name.clone(),
@@ -186,6 +278,7 @@ async fn jetstream(server: &Server, js: &JetStream, prefix: &str, all: bool, e: 
     families(e, &format!("{prefix}_server"), &SERVER, &[(of_server.to_vec(), &totals)]);
 
     per_account(server, prefix, &of_server, e);
+    per_origin(&rows, prefix, me, e);
 
     let (mut streams, mut consumers): (Vec<Series<'_>>, Vec<Series<'_>>) = Default::default();
     for r in rows.iter().take(MAX_OBJECTS) {
@@ -214,6 +307,23 @@ async fn jetstream(server: &Server, js: &JetStream, prefix: &str, all: bool, e: 
         "Streams and consumers without series of their own",
         left_out,
     );
+}
+
+/// Of mirrors and sources only the leader knows the lag.
+fn per_origin(rows: &[Row], prefix: &str, me: &str, e: &mut Exposition) {
+    for [kind, name_key, api_key] in
+        [["mirror", "mirror_name", "mirror_api"], ["source", "source_name", "source_api"]]
+    {
+        let mut all: Vec<Series<'_>> = Vec::new();
+        for r in rows.iter().filter(|r| r.leader == me && r.is_mirror == (kind == "mirror")) {
+            for ((name, api), values) in r.origins.iter().take(MAX_OBJECTS - all.len()) {
+                let of = [("server_id", me), ("account", &r.account), ("stream_name", &r.name)];
+                let own = [(name_key, name.as_str()), (api_key, api.as_str())];
+                all.push(([&of[..], &own].concat(), values));
+            }
+        }
+        families(e, &format!("{prefix}_stream_{kind}"), &["lag", "active_duration_ns"], &all);
+    }
 }
 
 fn per_account(server: &Server, prefix: &str, of_server: &[(&str, &str)], e: &mut Exposition) {

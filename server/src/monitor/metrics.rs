@@ -20,7 +20,7 @@ struct StreamRow {
     last_seq: u64,
     max_messages: i64,
     max_bytes: i64,
-    consumers: Vec<(String, u64, u64, u64)>,
+    consumers: Vec<(String, [u64; 4])>,
 }
 
 /// The document.
@@ -48,6 +48,11 @@ fn process(server: &Server, e: &mut Exposition) {
     e.single("gust_start_time_seconds", Kind::Gauge, "Start, seconds since the epoch", start)
         .single("gust_memory_bytes", Kind::Gauge, "Resident memory", usage.rss)
         .single("gust_cpu_seconds_total", Kind::Counter, "CPU time used", usage.cpu_seconds);
+    let name = "gust_certificate_expiry_time_seconds";
+    e.family(name, Kind::Gauge, "End of a listener's certificate, seconds since the epoch");
+    for (listener, at) in server.tls.expiries() {
+        e.sample(name, &[("listener", listener)], at / 1_000_000_000);
+    }
 }
 
 fn connections(server: &Server, e: &mut Exposition) {
@@ -163,17 +168,18 @@ fn per_stream(e: &mut Exposition, rows: &[StreamRow]) {
         ("gust_consumer_pending", "Messages not delivered yet"),
         ("gust_consumer_ack_pending", "Messages delivered and not acknowledged"),
         ("gust_consumer_redelivered", "Messages delivered more than once"),
+        ("gust_consumer_ack_floor", "Sequence of the stream up to which all is acknowledged"),
     ];
     for (i, (name, help)) in families.into_iter().enumerate() {
         e.family(name, Kind::Gauge, help);
         for r in rows {
-            for (consumer, pending, unacked, again) in &r.consumers {
+            for (consumer, values) in &r.consumers {
                 let labels = [
                     ("account", r.account.as_str()),
                     ("stream", r.stream.as_str()),
                     ("consumer", consumer.as_str()),
                 ];
-                e.sample(name, &labels, [pending, unacked, again][i]);
+                e.sample(name, &labels, values[i]);
             }
         }
     }
@@ -183,6 +189,11 @@ async fn rows(server: &Arc<Server>, js: &crate::jetstream::JetStream) -> Vec<Str
     let groups: Vec<u64> = js.assets.all().iter().take(MAX_STREAMS).map(|a| a.group).collect();
     let mut out = look(server, &groups, |s| s.consumers().count() as u64, row).await;
     out.sort_by(|a, b| (&a.account, &a.stream).cmp(&(&b.account, &b.stream)));
+    let mut room = super::exporter::MAX_OBJECTS;
+    for row in &mut out {
+        row.consumers.truncate(room);
+        room -= row.consumers.len();
+    }
     out
 }
 
@@ -200,11 +211,12 @@ fn row(a: &crate::jetstream::shell::Member) -> StreamRow {
         consumers: a
             .stream
             .consumers()
-            .filter(|c| is_public(c))
+            // Each watcher of a bucket would leave series of its own.
+            .filter(|c| is_public(c) && c.config().is_durable())
             .map(|c| {
                 let i = c.info(now, &*a.account);
-                let n = (i.num_pending, i.num_ack_pending, i.num_redelivered);
-                (c.name().to_owned(), n.0, n.1, n.2)
+                let n = [i.num_pending, i.num_ack_pending, i.num_redelivered, i.ack_floor.stream];
+                (c.name().to_owned(), n)
             })
             .collect(),
     }

@@ -69,6 +69,12 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} sees {{ $labels.kind }}"
       description: gust doctor names the server or stream and what to do.
+  - alert: GustLeadersChangeOften
+    expr: increase(gust_raft_leader_changes_total[10m]) / (gust_raft_replicas + 1) > 5
+    labels: { severity: warning }
+    annotations:
+      summary: "Groups on {{ $labels.instance }} change their leader again and again"
+      description: Look for a slow disk, a starved processor or a bad link; gust doctor names what it sees.
   - alert: GustSlowDisk
     expr: rate(gust_wal_sync_seconds_total[5m]) / (rate(gust_wal_syncs_total[5m]) > 0) > 0.1
     for: 10m
@@ -90,6 +96,21 @@ groups:
     annotations:
       summary: "{{ $labels.consumer }} of stream {{ $labels.stream }} falls behind"
       description: Add workers to the consumer, or see why they are slow.
+  - alert: GustConsumerStuck
+    expr: gust_consumer_ack_pending > 0 and changes(gust_consumer_ack_floor[5m]) == 0
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $labels.consumer }} of stream {{ $labels.stream }} does not get on"
+      description: Its page in the console names the message that holds it.
+  - alert: GustMirrorBehind
+    expr: >-
+      max by (instance, account, stream_name) ({__name__=~"(jetstream|nats)_stream_(mirror|source)_lag"}) > 1000
+    for: 10m
+    labels: { severity: warning }
+    annotations:
+      summary: "{{ $labels.stream_name }} is {{ $value }} messages behind its origin"
+      description: nats stream info shows the origin and its error.
   - alert: GustRedeliveries
     expr: gust_consumer_redelivered / (gust_consumer_ack_pending > 10) > 0.5
     for: 10m
@@ -119,3 +140,15 @@ groups:
     annotations:
       summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of max_connections"
       description: Raise max_connections (in the chart, the preset), or find clients that leave connections open.
+  - alert: GustCertificateEndsSoon
+    expr: gust_certificate_expiry_time_seconds - time() < 30 * 86400
+    labels: { severity: warning }
+    annotations:
+      summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} ends within 30 days"
+      description: Renew it and reload the server; no restart is needed.
+  - alert: GustCertificateEnds
+    expr: gust_certificate_expiry_time_seconds - time() < 7 * 86400
+    labels: { severity: critical }
+    annotations:
+      summary: "The {{ $labels.listener }} certificate of {{ $labels.instance }} ends within 7 days"
+      description: Renew it and reload the server; no restart is needed.

@@ -209,7 +209,7 @@ impl Stream {
     }
 
     /// The `mirror` or `sources` members of StreamInfo.
-    pub(super) fn origins_info(&self, now: Nanos) -> Vec<SourceInfo> {
+    pub fn origins_info(&self, now: Nanos) -> Vec<SourceInfo> {
         let config = &self.rules.config;
         config.origins().map(|conf| self.origin_info(conf, now)).collect()
     }
