@@ -9,6 +9,7 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Instant;
 
 const PASSWORD: &str = "correct horse battery";
+const HOUR: u64 = 3_600_000_000_000;
 
 /// A server with an operator and a viewer.
 fn start() -> (Server, Visitor) {
@@ -162,13 +163,13 @@ async fn one_message_holds_a_consumer_until_it_is_skipped() {
     let new = "If-None-Match: *\r\n";
     operator.send("PUT", path, new, &json!({ "subjects": ["j"] }));
     let consumer = format!("{path}/consumers/c");
-    let config = json!({ "durable_name": "c", "ack_policy": "explicit", "max_ack_pending": 1 });
+    let config = json!({ "durable_name": "c", "ack_policy": "explicit", "max_ack_pending": 1, "ack_wait": HOUR });
     assert_eq!(operator.send("PUT", &consumer, new, &config).status, 201);
     let client = connect(&server).await;
     publish(&client, "j", &[], "poison").await;
     publish(&client, "j", &[], "good").await;
     let pull = || {
-        let next = json!({ "subject": "$JS.API.CONSUMER.MSG.NEXT.J.c" });
+        let next = json!({ "subject": "$JS.API.CONSUMER.MSG.NEXT.J.c", "timeout_ms": 30_000 });
         operator.post("/accounts/$G/request", next).body["answer"]["text"].clone()
     };
     assert_eq!(pull(), "poison");
@@ -186,6 +187,93 @@ async fn one_message_holds_a_consumer_until_it_is_skipped() {
         operator.post(&format!("{consumer}/actions/resume"), json!({})).body["info"]["paused"],
         Value::Null
     );
+}
+
+fn create(operator: &Visitor, path: &str, config: Value) {
+    let path = format!("/accounts/$G/streams/{path}");
+    let answer = operator.send("PUT", &path, "If-None-Match: *\r\n", &config);
+    assert_eq!(answer.status, 201, "{}", answer.body);
+}
+
+#[tokio::test]
+async fn what_workers_never_got_is_named_and_published_again() {
+    let (server, operator) = start();
+    let (client, path) = (connect(&server).await, "/accounts/$G/streams/J");
+    create(&operator, "J", json!({ "subjects": ["j.*"] }));
+    publish(&client, "j.a", &[("Nats-Msg-Id", "1"), ("Kind", "big")], "job").await;
+    create(
+        &operator,
+        "J/consumers/typo",
+        json!({ "filter_subject": "j.b", "inactive_threshold": HOUR }),
+    );
+    let late = json!({ "durable_name": "late", "filter_subject": "j.a", "deliver_policy": "new" });
+    create(&operator, "J/consumers/late", late);
+    let title =
+        |name| operator.get(&format!("{path}/consumers/{name}"))["diagnosis"]["title"].take();
+    assert_eq!(["typo", "late"].map(title), ["Its filter matches no stored message", "Idle"]);
+
+    let config = json!({ "durable_name": "c", "ack_policy": "explicit", "max_deliver": 2, "ack_wait": 1_000_000 });
+    create(&operator, "J/consumers/c", config);
+    let _worker = client.subscribe("worker").await.unwrap();
+    client.publish_with_reply("$JS.API.CONSUMER.MSG.NEXT.J.c", "worker", "9".into()).await.unwrap();
+    until("it gives up", || async { (title("c") == "Messages were given up").then_some(()) }).await;
+    let history = operator.get("/metrics/query?stream=$G/J&consumer=c&ids=lag");
+    assert_eq!(history["series"][0]["v"][0].as_f64(), Some(1.0), "{history}");
+
+    let again = format!("{path}/messages/1/actions/republish");
+    assert_eq!(operator.post(&format!("{again}?dry_run=true"), json!({})).body["valid"], true);
+    assert_eq!(operator.post(&again, json!({ "subject": "j.b" })).body["ack"]["seq"], 2);
+    let copy = operator.get(&format!("{path}/messages/2"));
+    assert_eq!(
+        json!([copy["subject"], copy["text"], copy["headers"]]),
+        json!(["j.b", "job", [["Kind", "big"]]])
+    );
+
+    let found = operator.get("/consumers?q=J.&sort=-name&fields=name")["items"].take();
+    assert_eq!(found, json!([{ "name": "typo" }, { "name": "late" }]));
+    let stream = operator.get("/definitions")["streams"][0].take();
+    assert_eq!(stream["config"]["subjects"], json!(["j.*"]));
+    assert_eq!(stream["consumers"].as_array().unwrap().len(), 2, "the durable ones");
+}
+
+#[tokio::test]
+async fn a_pinned_worker_is_let_go() {
+    let (server, operator) = start();
+    let (client, path) = (connect(&server).await, "/accounts/$G/streams/J/consumers/c");
+    create(&operator, "J", json!({}));
+    let config = json!({
+        "durable_name": "c", "ack_policy": "explicit", "priority_groups": ["g"],
+        "priority_policy": "pinned_client", "priority_timeout": HOUR,
+    });
+    create(&operator, "J/consumers/c", config);
+    publish(&client, "J", &[], "job").await;
+    client
+        .request("$JS.API.CONSUMER.MSG.NEXT.J.c", r#"{"batch":1,"group":"g"}"#.into())
+        .await
+        .unwrap();
+    let is_pinned =
+        || operator.get(path)["info"]["priority_groups"][0]["pinned_client_id"].is_string();
+    let unpin = |query, group| {
+        operator.post(&format!("{path}/actions/unpin{query}"), json!({ "group": group })).status
+    };
+    assert_eq!((unpin("", "other"), unpin("?dry_run=true", "g"), is_pinned()), (404, 200, true));
+    assert_eq!((unpin("", "g"), is_pinned()), (200, false));
+}
+
+#[test]
+fn subjects_that_pass_by_are_sampled() {
+    let (_server, operator) = start();
+    let sample =
+        || operator.get("/accounts/$G/recent-subjects?filter=*.a&fields=subject")["items"].take();
+    std::thread::scope(|scope| {
+        let seen = scope.spawn(|| (0..30).map(|_| sample()).find(|items| !items[0].is_null()));
+        while !seen.is_finished() {
+            for subject in ["_INBOX.a", "x.b", "x.a"] {
+                operator.post("/accounts/$G/publish", json!({ "subject": subject }));
+            }
+        }
+        assert_eq!(seen.join().unwrap(), Some(json!([{ "subject": "x.a" }])));
+    });
 }
 
 /// One stream of events carries numbers, lines of the log and messages; a kicked client
@@ -207,7 +295,7 @@ async fn events_come_as_they_happen() {
         }
     };
     // The first one may be from before.
-    assert!((0..3).any(|_| next("pulse")["connections"] == 1));
+    assert!((0..30).any(|_| next("pulse")["connections"] == 1));
     client.publish("t.x", "now".into()).await.unwrap();
     client.flush().await.unwrap();
     assert_eq!(next("message")["text"], "now");
@@ -284,6 +372,25 @@ fn the_dashboards_of_the_exporter_find_their_series() {
                 .split(' ')
                 .all(|name| series(format!("{js}_{name}")).contains("stream_name=\"S\""))
         );
+    }
+}
+
+#[tokio::test]
+async fn accounts_mirrors_and_sources_have_one_series_each() {
+    let (server, operator) = start();
+    create(&operator, "S", json!({ "subjects": ["a", "b"] }));
+    create(&operator, "M", json!({ "mirror": { "name": "S" } }));
+    let sources = ["a", "b"].map(|filter| json!({ "name": "S", "filter_subject": filter }));
+    create(&operator, "T", json!({ "sources": sources }));
+    let _client = connect(&server).await;
+    let (_, text) = server.get("/metrics").unwrap();
+    for (family, part) in [
+        ("jetstream_stream_mirror_lag", r#"stream_name="M",mirror_name="S""#),
+        ("jetstream_stream_source_lag", r#"stream_name="T",source_name="S""#),
+        ("gnatsd_accstatz_current_connections", r#"account="$G""#),
+    ] {
+        let found = text.lines().filter(|line| line.starts_with(family) && line.contains(part));
+        assert_eq!(found.count(), 1, "{family} in {text}");
     }
 }
 

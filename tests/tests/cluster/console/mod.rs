@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 mod accounts;
 mod lifecycle;
 mod nodes;
+mod operating;
 
 const PASSWORD: &str = "canary-of-the-console";
 const NEW: &str = "If-None-Match: *\r\n";
@@ -60,9 +61,13 @@ impl Node {
 
     /// Starts another node with the line that the console shows.
     fn add(&self, name: &str) -> Self {
+        self.add_with(name, "")
+    }
+
+    fn add_with(&self, name: &str, config: &str) -> Self {
         let shown = ok(self.api().post("/runtime/join/actions/reveal", Value::Null));
         let flags: Vec<&str> = shown["command"].as_str().unwrap().split(' ').skip(4).collect();
-        let node = Self { server: serve(name, &flags, ""), bearer: self.bearer.clone() };
+        let node = Self { server: serve(name, &flags, config), bearer: self.bearer.clone() };
         node.until("/system", |_| true);
         node
     }

@@ -4,7 +4,7 @@ use super::*;
 
 const STREAM: &str = "/accounts/default/streams/S";
 
-fn each(list: &Value, key: &str) -> Vec<Value> {
+pub fn each(list: &Value, key: &str) -> Vec<Value> {
     list["items"]
         .as_array()
         .unwrap()
@@ -47,8 +47,9 @@ fn one_node_grows_to_three_that_answer_for_each_other() {
             .to_string()
             .contains("ONE in default has its only replica there")
     );
-    ok(nodes[2].api().post("/nodes/n1/actions/drain", Value::Null));
     nodes[2].until("/nodes", |list| {
+        // Again if an election brings a leader back.
+        nodes[2].api().post("/nodes/n1/actions/drain", Value::Null);
         list["items"][0]["leads"] == 1 && list["items"][0]["leader"] == false
     });
 
