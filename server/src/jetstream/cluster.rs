@@ -23,17 +23,18 @@ use gust_cluster::group::{Messages, put_messages};
 use gust_cluster::view::{ViewEnd, ViewId};
 use gust_jetstream::api::info::PeerInfo;
 use gust_jetstream::registry::{AssetChange, ClusterChange};
-use gust_node::Servers;
 use gust_node::assets::{self, META_GROUP};
 use gust_node::engine::Input;
 use gust_raft::codec;
 use gust_raft::eraftpb::{Message, MessageType};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
+
+mod view;
 
 /// How often raft groups are told that time passes.
 const TICK: Duration = Duration::from_millis(100);
@@ -390,6 +391,10 @@ impl Runner {
         if !self.is_ours(node.cluster) {
             return;
         }
+        // Where all are leaving, the newcomer would be left with a cluster that has no quorum.
+        if node.replica == 0 && self.server.is_lame_duck() {
+            return;
+        }
         let (replica, name) = (node.replica, node.name.clone());
         self.tell(Input::Ask(assets::Server { replica, node: name_of(node.node), name }));
     }
@@ -420,6 +425,9 @@ impl Runner {
         if now - self.asked >= ASK {
             self.asked = now;
             self.set_first_level(js);
+            if self.server.routes.mesh().is_complete() {
+                self.founding.doubt(now, fx);
+            }
             match self.founding.cluster() {
                 Some(_) => self.ask(js),
                 None => self.founding.repeat(fx),
@@ -473,34 +481,6 @@ impl Runner {
         }
     }
 
-    /// How `all` servers are; `before`: who was connected at the last look.
-    fn servers(
-        &self,
-        all: &BTreeMap<u64, NodeId>,
-        before: &BTreeMap<NodeId, Arc<Peer>>,
-    ) -> Servers {
-        let (mut down, mut unfit) = (BTreeSet::new(), BTreeSet::new());
-        // If the hub itself is away, one leader is as good as another.
-        let has_hub = !self.cut_off || self.peers.values().any(|peer| !peer.about().cut_off);
-        for (replica, node) in all.iter().filter(|(_, node)| **node != self.node) {
-            // One that came back between two looks was down, and leads nothing any more.
-            let stayed =
-                |peer: &&Arc<Peer>| before.get(node).is_none_or(|old| Arc::ptr_eq(old, peer));
-            let peer = self.peers.get(node).filter(stayed).filter(|peer| !peer.is_silent());
-            let Some(about) = peer.map(|peer| peer.about()) else {
-                down.insert(*replica);
-                continue;
-            };
-            if about.ldm
-                || (about.cut_off && has_hub)
-                || about.gust.as_ref().is_some_and(|gust| !gust.unable.is_empty())
-            {
-                unfit.insert(*replica);
-            }
-        }
-        Servers { down, unfit, is_leaving: self.server.is_lame_duck() || (self.cut_off && has_hub) }
-    }
-
     /// A new cluster has no version to go back to: it begins at the level of its founders.
     fn set_first_level(&mut self, js: &JetStream) {
         let Some(cluster) = self.founding.cluster().filter(|c| c.members.contains(&self.node))
@@ -538,23 +518,6 @@ impl Runner {
         for peer in self.peers.values() {
             peer.control.say(|out| put_json(out, frame::Kind::Join, &ask));
         }
-    }
-
-    fn reasons(&self, js: &JetStream) -> Vec<Reason> {
-        // Where servers are started one after the other, the next one comes when this one is
-        // well: so it is as long as there is no cluster, and none is about to be founded.
-        let has_none = self.founding.cluster().is_none() && js.assets.replica() == 0;
-        let waits = has_none && !self.is_complete && clock::now() - self.server.start > TOGETHER;
-        let me = js.assets.replica();
-        let is_recorded = js.assets.read(|r| r.servers().any(|s| s.replica == me));
-        let is_well = (js.assets.leader() > 0 && is_recorded) || waits;
-        if !is_well {
-            return vec![no_leader()];
-        }
-        let returns = js.assets.is_returning();
-        let why = "the list of streams was damaged here; this server has no vote until it has that \
-                   of the others";
-        returns.then(|| Reason::server(Kind::JetStream, why)).into_iter().collect()
     }
 
     fn carry_out(&self, js: &JetStream, fx: Vec<Effect>) -> Result<(), String> {

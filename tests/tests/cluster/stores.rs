@@ -186,3 +186,23 @@ async fn a_volume_that_was_not_mounted_once_comes_back() {
     second.kill().unwrap();
     assert_eq!((store(&user, "S.x", "2").await, store(&user, "OWN.x", "2").await), (2, 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_servers_that_met_the_last_of_an_old_cluster_found_their_own() {
+    let Site { mut cluster, .. } = three().await;
+    cluster.servers[..2].iter_mut().for_each(|s| s.kill().unwrap());
+    finds(&cluster.servers[2], "no_quorum", "", "S");
+    for (at, server) in cluster.servers.iter_mut().enumerate() {
+        if at == 2 {
+            server.kill().unwrap();
+        }
+        server.store = server.dir().join("new");
+        let before = server.log().len();
+        server.launch().unwrap();
+        until(|| server.log(), || server.log()[before..].contains("JetStream: cluster "));
+    }
+    cluster.servers.iter().for_each(wait_for_leader);
+    let user = login(&cluster.servers[0], "a").await;
+    create(&user, "S", json!({ "num_replicas": 3 })).await;
+    assert_eq!(store(&user, "S.x", "anew").await, 1);
+}

@@ -11,6 +11,10 @@
 //! starts for the first time. If all are there they begin at once, else after two minutes:
 //! the missing one may be in a cluster already, and have data.
 //!
+//! A server with an empty store that hears of a cluster waits to be let in, and founds no other.
+//! It forgets that cluster when all servers that anybody names are there and none of them belongs
+//! to it ([`Founding::doubt`]): it has met the last server of one that was being taken down.
+//!
 //! Limits: a server is remembered while it is connected, a cluster has at most
 //! [`MOST_MEMBERS`] founders.
 
@@ -29,6 +33,8 @@ const PAUSE: u64 = SECOND as u64 / 2;
 const DOUBLINGS: u32 = 5;
 /// How long a majority waits for the others.
 const PATIENCE: i64 = 120 * SECOND;
+/// How long all servers have to be strangers to a cluster before it is forgotten.
+const DOUBT: i64 = 3 * SECOND;
 
 /// Who a server's store is: random, made with it.
 pub type NodeId = [u8; 16];
@@ -169,7 +175,7 @@ pub struct Founding {
     me: NodeId,
     here: Here,
     kept: Promise,
-    /// Connected servers; `None`: nothing was heard yet.
+    /// Connected servers; `None`: nothing was heard yet, or that it is in a cluster.
     peers: BTreeMap<NodeId, Option<Here>>,
     attempt: Option<Attempt>,
     /// The highest number of a round that was heard of.
@@ -257,6 +263,35 @@ impl Founding {
         }
     }
 
+    /// To be called now and then while every route leads to a connected server. One that has only
+    /// heard of its cluster tells the others that it is in none, and forgets it when all say so.
+    pub fn doubt(&mut self, now: i64, out: &mut Vec<Effect>) {
+        let Some(cluster) = self.cluster().filter(|_| self.is_outside()) else { return };
+        let is_empty = |(peer, here): (&NodeId, &Option<Here>)| {
+            here.is_some_and(|here| here.stores) && !cluster.members.contains(peer)
+        };
+        if self.peers.iter().all(is_empty) && self.all.is_some_and(|since| now - since >= DOUBT) {
+            (self.kept.accepted, self.kept.is_founded) = (None, false);
+            // Those that have not forgotten yet would remind it.
+            self.next = now.saturating_add(self.pause);
+            out.push(Effect::Keep(self.kept.clone()));
+        }
+        self.tell(|_| true, &Found::Here(self.here), out);
+    }
+
+    /// Whether it knows of a cluster and has no replica of its registry.
+    fn is_outside(&self) -> bool {
+        self.here.stores && self.cluster().is_some_and(|c| !c.members.contains(&self.me))
+    }
+
+    /// A peer is in no cluster and says `here`, or with `None` it is in one.
+    fn note(&mut self, from: &NodeId, here: Option<Here>, now: i64) {
+        if let Some(peer) = self.peers.get_mut(from) {
+            *peer = here;
+            self.look(now);
+        }
+    }
+
     /// A server is no longer connected.
     pub fn left(&mut self, peer: &NodeId, now: i64) {
         self.peers.remove(peer);
@@ -301,20 +336,14 @@ impl Founding {
     /// A connected server said something.
     pub fn heard(&mut self, from: NodeId, found: Found, now: i64, out: &mut Vec<Effect>) {
         let is_in = self.cluster().is_some();
+        if matches!(found, Found::Founded { .. }) {
+            self.note(&from, None, now);
+        }
         match found {
+            Found::Here(here) if !is_in || self.is_outside() => self.note(&from, Some(here), now),
             Found::Here(_) | Found::Ask { .. } | Found::Offer { .. } if is_in => {
                 let cluster = self.cluster().cloned().unwrap_or_default();
                 out.push(Effect::Send { to: from, found: Found::Founded { cluster } });
-            }
-            Found::Here(here) => {
-                if let Some(peer) = self.peers.get_mut(&from) {
-                    *peer = Some(here);
-                    self.look(now);
-                }
-                if let Some(cluster) = self.cluster().cloned() {
-                    // It was not heard, or came before `from` knew of the connection.
-                    out.push(Effect::Send { to: from, found: Found::Founded { cluster } });
-                }
             }
             Found::Founded { cluster } => match self.cluster() {
                 Some(ours) if ours.id == cluster.id => {}
@@ -348,7 +377,7 @@ impl Founding {
                 self.accepted(from, servers, out);
             }
             // Of a round that was given up.
-            Found::Promise { .. } | Found::Accept { .. } => {}
+            Found::Here(_) | Found::Promise { .. } | Found::Accept { .. } => {}
         }
     }
 

@@ -375,3 +375,29 @@ fn a_first_word_that_was_lost_is_said_again() {
     all[0].heard([2; 16], Found::Here(here), 0, &mut out);
     assert_eq!(out, [Effect::Send { to: [2; 16], found: Found::Founded { cluster } }]);
 }
+
+#[test]
+fn a_cluster_is_forgotten_only_if_nobody_here_belongs_to_it() {
+    let here = Here { servers: 2, stores: true };
+    let founded = |by| Found::Founded { cluster: Cluster { id: [3; 16], members: vec![[by; 16]] } };
+    let forgets = |founder: u8, own: Here, word: Found| {
+        let (mut server, out) =
+            (Founding::new([1; 16], own, Promise::default(), 7), &mut Vec::new());
+        server.joined([2; 16], 0, out);
+        server.heard([2; 16], Found::Here(here), 0, out);
+        server.heard([2; 16], founded(founder), 0, out);
+        server.heard([2; 16], word, 0, out);
+        server.doubt(DOUBT - 1, out);
+        assert!(server.cluster().is_some());
+        server.doubt(DOUBT, out);
+        server.cluster().is_none()
+    };
+    let member = Here { stores: false, ..here };
+    assert!(forgets(9, here, Found::Here(here)));
+    assert!(!forgets(1, here, Found::Here(here)), "it is a founder");
+    assert!(!forgets(2, here, Found::Here(here)), "the other is a founder");
+    assert!(!forgets(9, member, Found::Here(here)), "it has a replica");
+    assert!(!forgets(9, here, Found::Here(member)), "the other has a replica");
+    assert!(!forgets(9, here, founded(9)), "the other is in the cluster");
+    assert!(!forgets(9, here, Found::Here(Here { servers: 3, ..here })), "one is missing");
+}

@@ -278,6 +278,11 @@ impl Mesh {
         open.map(|attempt| attempt.address.clone()).collect()
     }
 
+    /// Whether all servers are connected that routes name or peers list.
+    pub fn is_complete(&self) -> bool {
+        self.goals.values().all(|a| a.leads_to == self.me || self.is_connected(&a.leads_to))
+    }
+
     /// What the connected servers say of themselves.
     pub fn peers(&self) -> impl Iterator<Item = &About> {
         self.peers.values().map(|peer| &peer.about)
