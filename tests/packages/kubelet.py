@@ -10,6 +10,7 @@ import base64
 import contextlib
 import ipaddress
 import os
+import re
 import shutil
 import signal
 import ssl
@@ -168,14 +169,19 @@ class Pod:
             try:
                 until(lambda: self.ended() or self.probe(kind), kind, seconds)
             except AssertionError as e:
-                raise AssertionError(f"{self.name}: {e}: {self.end_of_log()}") from None
+                pods = [pod for pod in self.workload.pods if pod.process]
+                logs = " ".join(f"[{pod.name}] {pod.end_of_log(480 // len(pods))}" for pod in pods)
+                raise AssertionError(f"{self.name}: {e}: {logs}") from None
             if self.ended():
                 raise AssertionError(f"{self.name} ended: {self.end_of_log()}")
         return self
 
-    def end_of_log(self):
-        """The last lines the server wrote."""
-        return "\n".join(self.log.read_text(errors="replace").splitlines()[-8:])
+    def end_of_log(self, length=500):
+        """So many characters of the log: the last error and line on JetStream, then the newest."""
+        noise = r"^.*?\d \[(?:INF|WRN)\] |^.*?\d (?=\[)|\S+ - rid:\d+ - |(?<=[0-9a-f]{6})[0-9a-f]{26}|Healthcheck.*?error\":|\""
+        lines = [re.sub(noise, "", line) for line in reversed(self.log.read_text(errors="replace").splitlines())]
+        first = [next((line for line in lines if line.startswith(start)), "") for start in ("[", "JetStream:")]
+        return "; ".join(line[:length // 2] for line in dict.fromkeys(first + lines) if line)[:length]
 
     def execute(self, command):
         """Runs a command in the container."""

@@ -41,9 +41,6 @@ impl Health {
     pub fn reply(&self) -> Reply {
         let mut r = Reply::json(self.body.to_string());
         r.status = self.code;
-        if self.code != 200 {
-            tracing::warn!("Healthcheck failed: {}", self.body);
-        }
         r
     }
 

@@ -5,7 +5,9 @@ use crate::server::Server;
 use crate::system::process;
 use gust_admin::http::{Answer, TlsSource};
 use gust_admin::query::Query;
+use gust_admin::seldom::{Seldom, times};
 use gust_admin::{Handler, Reply, Request};
+use parking_lot::Mutex;
 use shared::Shared;
 use std::sync::Arc;
 
@@ -34,13 +36,14 @@ pub struct Monitor {
     server: Arc<Server>,
     base: String,
     long: Shared,
+    unhealthy: Mutex<Seldom>,
 }
 
 impl Monitor {
     /// Serves all endpoints below `base` (`/` or e.g. `/nats/mon`).
     pub fn new(server: Arc<Server>, base: &str) -> Arc<Self> {
         let base = base.trim_end_matches('/').to_owned();
-        Arc::new(Self { server, base, long: Shared::default() })
+        Arc::new(Self { server, base, long: Shared::default(), unhealthy: Mutex::default() })
     }
 
     fn count(&self, path: &'static str) {
@@ -66,6 +69,16 @@ impl Monitor {
         }
         let key = format!("{path}?{}", request.query);
         self.long.get(key, self.document(path, &request.query)).await
+    }
+
+    async fn health(&self, options: &healthz::Options) -> Reply {
+        let health = healthz::healthz(&self.server, options).await;
+        if health.code != 200
+            && let Some(n) = self.unhealthy.lock().happened()
+        {
+            tracing::warn!("Healthcheck failed: {}{}", health.body, times(n));
+        }
+        health.reply()
     }
 
     async fn document(&self, path: &str, query: &str) -> Reply {
@@ -105,7 +118,7 @@ impl Monitor {
             "/healthz" => {
                 self.count("/healthz");
                 return match healthz::Options::from_query(&query) {
-                    Ok(o) => healthz::healthz(&self.server, &o).await.reply(),
+                    Ok(o) => self.health(&o).await,
                     Err(e) => Reply::text(400, e),
                 };
             }
