@@ -54,7 +54,7 @@ async fn pods_find_each_other_once_their_names_are_known() {
     know(0);
     let before = names_from(&hosts);
     if !is_allowed(&before) {
-        println!("skipped: no mounts of its own are allowed here");
+        gust_tests::skip("mounts of its own");
         return;
     }
     std::fs::write(dir.path().join("more.conf"), "max_connections: 1Ki\n").unwrap();

@@ -58,7 +58,7 @@ async fn resumes(server: &Server, c: &Client, acked: &mut Vec<u64>) {
 #[tokio::test]
 async fn a_full_disk_is_survived_and_left() {
     let Some(mut server) = Server::on_small_disk(200).unwrap() else {
-        eprintln!("skipped: a small disk cannot be mounted here");
+        gust_tests::skip("mounts of its own");
         return;
     };
     let c = connect(&server).await;
@@ -101,7 +101,7 @@ async fn a_full_disk_is_survived_and_left() {
 async fn a_list_of_streams_that_cannot_be_written_is_told_of() {
     // A small disk, because the log is short there: it asks for the list soon.
     let Some(server) = Server::on_small_disk(200).unwrap() else {
-        eprintln!("skipped: a small disk cannot be mounted here");
+        gust_tests::skip("mounts of its own");
         return;
     };
     let c = connect(&server).await;

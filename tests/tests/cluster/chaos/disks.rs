@@ -50,7 +50,7 @@ fn the_disk_of_the_leader_fills_up() {
         for server in &mut rig.servers {
             fs::create_dir(&server.store).unwrap();
             let Some(disk) = SmallDisk::mount(&server.store, 64).unwrap() else {
-                return eprintln!("skipped: this needs user namespaces");
+                return gust_tests::skip("user namespaces");
             };
             server.before.extend(disk.enter());
             disks.push(disk);

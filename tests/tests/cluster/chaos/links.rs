@@ -4,12 +4,12 @@ use super::network::isolated;
 use super::relay::Relay;
 use super::rig::Rig;
 
-pub const SKIPPED: &str = "skipped: this needs user namespaces, ip and nft";
+pub const NEEDS: &str = "user namespaces, ip and nft";
 
 #[test]
 fn a_leader_is_cut_off_with_a_minority_and_then_from_one_server() {
     isolated(async |network| {
-        let Some(mut network) = network else { return eprintln!("{SKIPPED}") };
+        let Some(mut network) = network else { return gust_tests::skip(NEEDS) };
         let mut rig = Rig::new(5, Some(&mut network)).start().await;
         let at = rig.leader().await;
         network.partition(&[at, (at + 1) % 5]);
@@ -30,7 +30,7 @@ fn a_leader_is_cut_off_with_a_minority_and_then_from_one_server() {
 #[test]
 fn a_leader_on_slow_links_dies_with_much_under_way() {
     isolated(async |network| {
-        let Some(mut network) = network else { return eprintln!("{SKIPPED}") };
+        let Some(mut network) = network else { return gust_tests::skip(NEEDS) };
         let (rig, relay) = (Rig::new(3, Some(&mut network)), Relay::default());
         for (at, port) in rig.route_ports.iter().enumerate() {
             relay.carry(&network, at, *port).await;

@@ -1,6 +1,6 @@
 //! Gateways over links that are slow or cut.
 
-use super::links::SKIPPED;
+use super::links::NEEDS;
 use super::network::{Network, isolated};
 use super::relay::Relay;
 use crate::gateways::{joined, member};
@@ -51,7 +51,7 @@ async fn served_by(client: &Client, name: &str) {
 #[test]
 fn work_goes_to_the_nearest_cluster_that_can_be_reached() {
     isolated(async |network| {
-        let Some(mut network) = network else { return eprintln!("{SKIPPED}") };
+        let Some(mut network) = network else { return gust_tests::skip(NEEDS) };
         let (machines, relay) = (REGIONS.map(|_| network.add()), Relay::default());
         // The only way to the far one is through the relay.
         network.partition(&[2]);
