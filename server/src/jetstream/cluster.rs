@@ -75,9 +75,9 @@ pub struct Cluster {
     led: Mutex<BTreeMap<u64, i64>>,
     /// New leaders that replicas here have seen.
     pub elections: AtomicU64,
-    /// By server, its streams and how many of them have replicas. Counted once a second, and kept
+    /// By server, the number of its streams. Counted once a second, and kept
     /// up in between by who places streams.
-    pub load: Mutex<BTreeMap<u64, (u64, u64)>>,
+    pub load: Mutex<BTreeMap<u64, u64>>,
 }
 
 impl Cluster {

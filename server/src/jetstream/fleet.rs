@@ -28,7 +28,7 @@ pub fn candidates(here: &Server, js: &JetStream, registry: &Registry) -> Vec<Can
     let Some(cluster) = &js.cluster else { return Vec::new() };
     let load = cluster.load.lock().clone();
     let candidate = |replica: u64, tags, why_not: &str, status: Option<&Status>| {
-        let (streams, shared) = load.get(&replica).copied().unwrap_or_default();
+        let streams = load.get(&replica).copied().unwrap_or_default();
         let room = |s: &Status| {
             [(0, StorageType::File), (1, StorageType::Memory)].map(|(at, storage)| {
                 let reserved = registry.reserved(storage, |a| a.is_on(replica).into());
@@ -37,7 +37,12 @@ pub fn candidates(here: &Server, js: &JetStream, registry: &Registry) -> Vec<Can
                 if limit == 0 { -1 } else { (limit - reserved.max(s.stored[at])).max(0) }
             })
         };
-        let is_at_limit = status.is_some_and(|s| (1..=shared).contains(&s.max_ha_assets));
+        // Counted now: a limit must also hold for streams that are made in the same second.
+        let coming = registry.held().filter(|a| registry.get(a.group).is_none());
+        let shared =
+            registry.all().chain(coming).filter(|a| a.target().len() > 1 && a.is_on(replica));
+        let limit = status.map_or(0, |s| s.max_ha_assets);
+        let is_at_limit = limit > 0 && shared.count() as u64 >= limit;
         let why_not = (!why_not.is_empty()).then(|| why_not.to_owned());
         Candidate { replica, tags, why_not, room: status.map(room), streams, is_at_limit }
     };

@@ -272,3 +272,62 @@ async fn a_server_without_jetstream_passes_requests_on() {
     assert_eq!(next(&mut inbox).await.payload, "1");
     assert_eq!(api(&c, "INFO", json!({})).await["consumers"], 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_replica_describes_its_stream_and_names_no_leader() {
+    let Site { mut cluster, user, .. } = Site::start(3, "").await;
+    filled(&user, "S", json!({ "num_replicas": 3 })).await;
+    eventually(async || get(&cluster.servers[0], "/jsz"), |jsz| jsz["messages"] == 1).await;
+    cluster.servers[1..].iter_mut().for_each(|s| s.kill().unwrap());
+    let info = async || ask(&user, "STREAM.INFO.S", json!({})).await.unwrap_or_default();
+    eventually(info, |i| {
+        let (group, messages) = (&i["cluster"], &i["state"]["messages"]);
+        group["leader"].is_null() && group["replicas"][0]["name"] == "n1" && messages == 1
+    })
+    .await;
+    let last = &cluster.servers[0];
+    for _ in 0..50 {
+        until(|| last.log(), || last.get("/healthz").unwrap().0 == 503);
+    }
+    assert!((1..50).contains(&last.log().matches("Healthcheck failed").count()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicated_streams_are_limited_and_all_servers_count_the_refusals() {
+    let Site { cluster, user, .. } = Site::start(3, "limits { max_ha_assets: 2 }").await;
+    let third = json!({ "name": "X", "num_replicas": 3 });
+    for name in ["A", "B"] {
+        create(&user, name, json!({ "num_replicas": 3 })).await;
+    }
+    let refusal = api(&user, "STREAM.CREATE.X", third.clone()).await;
+    assert!(refusal["error"].to_string().contains("max_ha_assets"), "{refusal}");
+    for server in &cluster.servers {
+        let c = login(server, "a").await;
+        let info = async || api(&c, "INFO", json!({})).await;
+        eventually(info, |info| info["api"]["errors"].as_u64() >= Some(1)).await;
+    }
+    create(&user, "ONE", json!({})).await;
+    api(&user, "STREAM.DELETE.A", json!({})).await;
+    create(&user, "X", third).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_by_tags_is_taken_back_with_its_tags() {
+    let site = Site::start(3, "").await;
+    let (user, target) = (&site.user, &site.cluster.servers[2]);
+    filled(user, "S", json!({ "placement": { "tags": ["n2"] } })).await;
+    let moved = json!({ "name": "S", "subjects": ["S.>"], "placement": { "tags": ["n3"] } });
+    // It has to be asked for before the others notice that its target is frozen.
+    let begin = async || {
+        signal(target, "-CONT");
+        is_well(&site.cluster.servers[0]);
+        lead(&site, "", "n1").await;
+        signal(target, "-STOP");
+        api(user, "STREAM.UPDATE.S", moved.clone()).await
+    };
+    eventually(begin, |answer| answer["error"].is_null()).await;
+    api(user, "STREAM.CANCEL_MOVE.S", json!({})).await;
+    signal(target, "-CONT");
+    settles(user, "S", 1, |on| on == ["n2"]).await;
+    assert_eq!(info(user, "S").await["config"]["placement"]["tags"], json!(["n2"]));
+}

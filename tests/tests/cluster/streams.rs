@@ -16,6 +16,8 @@ pub async fn api(c: &Client, subject: &str, body: Value) -> Value {
         let answer: Value =
             asked.map_or(Value::Null, |m| serde_json::from_slice(&m.payload).unwrap());
         let is_away = matches!(answer["error"]["err_code"].as_u64(), Some(10008 | 10118 | 10119));
+        let is_leaderless = answer["cluster"].is_object() && answer["cluster"]["leader"].is_null();
+        let is_away = is_away || (is_leaderless && subject.contains(".STREAM.INFO."));
         if !answer.is_null() && !is_away {
             return answer;
         }

@@ -275,6 +275,46 @@ async fn tiers_limit_streams_by_their_replicas() {
 }
 
 #[tokio::test]
+async fn a_tier_counts_one_replica_of_each_stream_in_a_cluster() {
+    let tier = json!({"streams": 2, "disk_storage": 100_000, "consumer": -1});
+    let accounts = [("A", json!({ "limits": { "tiered_limits": { "R1": tier, "R2": tier } } }))];
+    let start = |name: &str, route: &str| {
+        let cluster = format!("cluster {{ name: C, listen: \"127.0.0.1:-1\", routes: [{route}] }}");
+        configured(&format!(
+            "{}\nserver_name: {name}\njetstream {{}}\n{cluster}",
+            memory(&accounts, "")
+        ))
+    };
+    let first = start("n1", "");
+    let varz: Value = serde_json::from_str(&first.get("/varz").unwrap().1).unwrap();
+    let second = start("n2", &format!("nats://127.0.0.1:{}", varz["cluster"]["cluster_port"]));
+    let joe = login(&second, "A", "joe").await;
+    let create = async |name: &str, replicas: i64, bytes: i64| {
+        let config =
+            json!({"name": name, "num_replicas": replicas, "max_bytes": bytes}).to_string();
+        until("a leader", || async {
+            let answer = ask(&joe, &format!("$JS.API.STREAM.CREATE.{name}"), &config).await;
+            Some(answer["error"]["err_code"].clone()).filter(|code| *code != 10008)
+        })
+        .await
+    };
+    assert_eq!(create("A", 2, 70_000).await, Value::Null);
+    assert_eq!(create("B", 2, 70_000).await, 10047);
+    assert_eq!(create("B", 2, -1).await, Value::Null);
+    assert_eq!(create("C", 2, -1).await, 10027);
+    assert_eq!(create("C", 1, 70_000).await, Value::Null);
+    let message = "x".repeat(30_000);
+    for seq in 1..=3 {
+        assert_eq!(ask(&joe, "B", &message).await["seq"], seq);
+    }
+    until("the tier is full", || async {
+        (ask(&joe, "B", &message).await["error"]["err_code"] == 10002).then_some(())
+    })
+    .await;
+    assert_eq!(ask(&joe, "C", &message).await["seq"], 1);
+}
+
+#[tokio::test]
 async fn files_put_in_the_directory_count_after_a_reload() {
     let node = Node::start("full", "");
     let system = node.system().await;

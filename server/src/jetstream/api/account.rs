@@ -3,6 +3,7 @@
 use super::surroundings::{limits, of_account, reserved, tier};
 use super::{Answer, Request};
 use crate::account::AccountState;
+use crate::jetstream::fleet;
 use crate::jetstream::shell::Member;
 use crate::jetstream::visit::look;
 use crate::server::API_LEVEL;
@@ -13,7 +14,7 @@ use gust_jetstream::api::{AccountInfo, Endpoint};
 use gust_jetstream::config::{AccountLimits, StorageType};
 use gust_jetstream::stream::is_public;
 use gust_node::assets::Asset;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -21,6 +22,8 @@ use std::sync::atomic::Ordering::Relaxed;
 const KEYS: [&str; 3] = ["storage", "memory", "consumers"];
 /// Streams that fit into one request to another server.
 const PART: usize = 4096;
+/// The part of a server that leads no stream: an empty one would ask for the whole answer.
+const NO_STREAM: u64 = 0;
 
 /// [`KEYS`] by tier.
 type Counts = BTreeMap<String, [u64; 3]>;
@@ -35,10 +38,13 @@ impl Request {
                 answer[key] = all.values().map(|counts| counts[at]).sum::<u64>().into();
             }
             answer["counts"] = json!(all);
+            let api = api_stats(&self.account);
+            answer["api"] = json!([self.js.assets.replica(), [api.total, api.errors]]);
             return Ok(answer.to_string().into());
         }
         let streams = self.js.assets.of_account(&self.account.name);
-        let counts = self.measure_everywhere(&streams).await;
+        let mut api = api_stats(&self.account);
+        let counts = self.measure_everywhere(&streams, &mut api).await;
         let sum = |only: Option<&String>, limits| {
             let counted = counts.iter().filter(|(name, _)| only.is_none_or(|only| only == name));
             let sum = |at: usize| counted.clone().map(|(_, c)| c[at]).fold(0, u64::saturating_add);
@@ -63,12 +69,7 @@ impl Request {
         if !tiers.is_empty() {
             totals.limits = AccountLimits::default();
         }
-        Ok(e.answer(AccountInfo {
-            totals,
-            domain: self.js.stores.domain.clone(),
-            api: api_stats(&self.account),
-            tiers,
-        }))
+        Ok(e.answer(AccountInfo { totals, domain: self.js.stores.domain.clone(), api, tiers }))
     }
 
     /// Counts those of these streams that have a replica here.
@@ -89,8 +90,12 @@ impl Request {
         all
     }
 
-    /// Has each stream counted by one server.
-    async fn measure_everywhere(&self, streams: &[Asset]) -> Vec<(String, [u64; 3])> {
+    /// Has each stream counted by one server, and adds to `api` what the others have served.
+    async fn measure_everywhere(
+        &self,
+        streams: &[Asset],
+        api: &mut ApiStats,
+    ) -> Vec<(String, [u64; 3])> {
         let (here, elsewhere) = self.split(streams);
         let (mut here, mut parts) = (Vec::from_iter(here.iter().map(|a| a.group)), Vec::new());
         for (to, groups) in elsewhere {
@@ -99,11 +104,23 @@ impl Request {
                 _ => parts.extend(groups.chunks(PART).map(|part| (to, part.to_vec()))),
             }
         }
+        for to in fleet::present(&self.js) {
+            if to != self.js.assets.replica() && !parts.iter().any(|part| part.0 == to) {
+                parts.push((to, vec![NO_STREAM]));
+            }
+        }
         let mut all = Vec::from_iter(self.measure(&here).await);
         if parts.is_empty() {
             return all;
         }
-        for other in self.gather(parts).await {
+        let others = self.gather(parts).await;
+        let served =
+            |other: &Value| serde_json::from_value::<(u64, [u64; 2])>(other["api"].clone()).ok();
+        for [total, errors] in BTreeMap::from_iter(others.iter().filter_map(served)).into_values() {
+            api.total = api.total.saturating_add(total);
+            api.errors = api.errors.saturating_add(errors);
+        }
+        for other in others {
             match serde_json::from_value::<Counts>(other["counts"].clone()) {
                 Ok(counts) => all.extend(counts),
                 Err(_) => all.push((tier(1), KEYS.map(|key| other[key].as_u64().unwrap_or(0)))),

@@ -161,7 +161,9 @@ impl Request {
             // Another server has done it, and counts it.
             return;
         }
-        let counted = endpoint.counted(result.is_ok());
+        // Who puts the parts of an answer together counts the request.
+        let is_part = self.journey.part().is_some() && endpoint.stream().is_empty();
+        let counted = endpoint.counted(result.is_ok()) && !is_part;
         if counted {
             self.account.jetstream.api_total.fetch_add(1, Relaxed);
         }

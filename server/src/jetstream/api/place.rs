@@ -10,12 +10,13 @@ use super::{Request, relay};
 use crate::account::AccountState;
 use crate::deliver::OwnedMessage;
 use crate::jetstream::JetStream;
-use crate::jetstream::fleet;
+use crate::jetstream::{cluster, fleet};
 use crate::route::traffic;
 use crate::shard::Shard;
 use bytes::Bytes;
 use gust_account::Permissions;
 use gust_cluster::forward::Forward;
+use gust_cluster::status::MOST_REPLICAS;
 use gust_jetstream::api::Endpoint;
 use gust_jetstream::config::StreamConfig;
 use gust_jetstream::error::{self, ApiError};
@@ -30,6 +31,10 @@ use tokio::sync::mpsc;
 
 /// How long a request may wait for who serves it, and for news of the registry.
 pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+/// The same while too few servers are connected to serve it. Some clients wait only for 2 s.
+const NO_QUORUM: Duration = Duration::from_millis(500);
+/// How long a server that has just started may take to connect.
+const STARTING: Duration = Duration::from_millis(250);
 /// How long another server may take for a change, as this one waits for it.
 const CHANGE: Duration = Duration::from_secs(5);
 /// How often it looks.
@@ -132,11 +137,60 @@ impl Request {
                     return Ok(false);
                 }
             }
+            if begun.elapsed() >= NO_QUORUM && self.lacks_quorum(e) {
+                return if self.is_told_without_leader(e) {
+                    Ok(true)
+                } else {
+                    Err(self.unserved(e))
+                };
+            }
             if begun.elapsed() >= PATIENCE {
                 return Err(self.unserved(e));
             }
             // An election or a hand-over is mostly over in a few milliseconds.
             tokio::time::sleep((begun.elapsed() / 4).clamp(LOOK / 5, 10 * LOOK)).await;
+        }
+    }
+
+    /// Whether no majority is connected of the servers of the stream, or without one of the cluster.
+    fn lacks_quorum(&self, e: &Endpoint<'_>) -> bool {
+        let (assets, present) = (&self.js.assets, fleet::present(&self.js));
+        let all = match assets.find(&self.account.name, e.stream()) {
+            Some(asset) => asset.holders(),
+            None => assets.read(|r| r.active().map(|s| s.replica).collect()),
+        };
+        !all.is_empty() && 2 * all.iter().filter(|s| present.contains(s)).count() <= all.len()
+    }
+
+    /// Clients ask for the info of a stream before they read it directly, so a replica without a
+    /// quorum tells them what it has. What the server asks for itself must not be stale.
+    fn is_told_without_leader(&self, e: &Endpoint<'_>) -> bool {
+        let assets = &self.js.assets;
+        let is_here =
+            |a: Asset| a.is_on(assets.replica()) && !assets.read(|r| r.is_set_aside(a.group));
+        matches!(e, Endpoint::StreamInfo { .. })
+            && self.client.is_some()
+            && assets.find(&self.account.name, e.stream()).is_some_and(is_here)
+    }
+
+    /// Where a new stream finds too few servers, waits for those that are about to join.
+    pub(super) async fn await_servers(&self, config: &StreamConfig) {
+        let Some(cluster) = &self.js.cluster else { return };
+        let begun = Instant::now();
+        loop {
+            let peers = self.server().routes.peers();
+            let joins =
+                peers.iter().any(|p| cluster::of(p).is_some() && cluster.replica_of(p).is_none());
+            let known = self.js.assets.read(|r| r.active().count()).max(cluster.there().len() + 1);
+            let is_short = (known + 1..=MOST_REPLICAS).contains(&replicas(config));
+            let waits = match joins {
+                true => begun.elapsed() < PATIENCE && self.fill(config, Vec::new(), &[]).is_err(),
+                false => begun.elapsed() < STARTING && is_short,
+            };
+            if !waits {
+                return;
+            }
+            tokio::time::sleep(4 * LOOK).await;
         }
     }
 
@@ -303,8 +357,7 @@ impl Request {
         let chosen = self.pick(config, all, Vec::new())?;
         let mut load = cluster.load.lock();
         for server in &chosen {
-            let (all, shared) = load.entry(*server).or_default();
-            (*all, *shared) = (*all + 1, *shared + u64::from(chosen.len() > 1));
+            *load.entry(*server).or_default() += 1;
         }
         Ok(chosen)
     }

@@ -39,6 +39,7 @@ impl Request {
     /// STREAM.CREATE.
     pub(super) async fn create_stream(&self, e: &Endpoint<'_>, name: &str) -> Answer {
         let request: StreamConfigRequest = self.body(e)?;
+        self.await_servers(&request.config).await;
         let _change = self.enter().await?;
         let _claim = self.js.claims.claim(&self.account.name, name).await;
         self.refuse_unserved(name)?;

@@ -98,11 +98,10 @@ impl Steward {
             if std::mem::replace(&mut self.counted, registry.index()) == registry.index() {
                 return;
             }
-            let mut load = BTreeMap::<u64, (u64, u64)>::new();
+            let mut load = BTreeMap::<u64, u64>::new();
             for servers in registry.all().chain(registry.held()).map(Asset::servers) {
                 for server in &servers {
-                    let (all, shared) = load.entry(*server).or_default();
-                    (*all, *shared) = (*all + 1, *shared + u64::from(servers.len() > 1));
+                    *load.entry(*server).or_default() += 1;
                 }
             }
             *cluster.load.lock() = load;
