@@ -191,7 +191,7 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
     let shared = JetStream {
         store_dir: shown,
         identity: parking_lot::Mutex::new(identity),
-        cluster: server.routes.is_on.then(|| Cluster::new(Admission::begin(&*stores.disk))),
+        cluster: server.routes.is_on.then(|| Cluster::new(Admission::begin(&*stores.disk, &root))),
         stores,
         lane,
         checkpointer: checkpoint.0,

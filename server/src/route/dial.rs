@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
@@ -105,6 +106,12 @@ async fn attempt(
 ) {
     let result = reach(&shard, &routes, &dial).await;
     told.borrow_mut().ended(&dial.goal, &result);
+    let name = &shard.server.name;
+    if matches!(&result, Err(Failed::Refused(refusal)) if refusal.is_for_name(name)) {
+        routes.has_namesake.store(true, Relaxed);
+    } else if result.as_ref().is_ok_and(|id| *id != shard.server.id) {
+        routes.has_namesake.store(false, Relaxed);
+    }
     match result {
         Ok(id) => routes.mesh().reached(&dial.goal, &id, clock::now()),
         Err(failed) => {

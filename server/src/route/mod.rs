@@ -35,7 +35,7 @@ use parking_lot::{Mutex, MutexGuard};
 use peer::Peer;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Instant;
@@ -68,6 +68,8 @@ pub struct Routes {
     pub watcher: OnceLock<Thread>,
     /// Two servers that came with the same store, the one that was refused last, and when.
     pub twins: Mutex<Option<(String, String, Instant)>>,
+    /// The last server that was reached said that another one has the name of this one.
+    pub has_namesake: AtomicBool,
     /// Where frames go that the admin planes of others send.
     pub admin: OnceLock<tokio::sync::mpsc::Sender<(Arc<Peer>, bytes::Bytes)>>,
 }
@@ -103,6 +105,7 @@ impl Routes {
             changed: Notify::new(),
             watcher: OnceLock::new(),
             twins: Mutex::default(),
+            has_namesake: AtomicBool::new(false),
             admin: OnceLock::new(),
         };
         routes.configure(cluster, 0);

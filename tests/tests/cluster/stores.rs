@@ -1,10 +1,10 @@
 //! Stores that were put back, copied, swapped, and lost with their majority.
 
 use crate::doctor::{finds, gust, is_well};
-use crate::operations::{Site, eventually, login, settles};
+use crate::operations::{ACCOUNTS, Site, eventually, login, settles};
 use crate::replicas::{store, wait_until_equal};
 use crate::streams::{api, create, wait_for_leader};
-use crate::world::{get, until};
+use crate::world::{free_ports, get, until};
 use gust_tests::process::Server;
 use serde_json::json;
 use std::fs;
@@ -49,14 +49,12 @@ async fn an_old_backup_does_not_outvote_who_has_the_messages() {
     assert_eq!(store(&user, "S.x", "2").await, 2);
     third.kill().unwrap();
     copy(&backup, &third.store);
-    let before = third.log().len();
     third.launch().unwrap();
     let ack = login(third, "a")
         .await
         .send_request("OWN.x", async_nats::Request::new().timeout(Some(Duration::from_secs(3))))
         .await;
-    let met_nobody = third.log()[before..].contains("without a meta leader");
-    assert!(ack.is_err() || met_nobody, "{ack:?}");
+    assert!(ack.is_err(), "{ack:?}");
     finds(first, "store_copied", "n3", "");
     until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
     // Those two would agree that there is no second message.
@@ -205,4 +203,45 @@ async fn new_servers_that_met_the_last_of_an_old_cluster_found_their_own() {
     let user = login(&cluster.servers[0], "a").await;
     create(&user, "S", json!({ "num_replicas": 3 })).await;
     assert_eq!(store(&user, "S.x", "anew").await, 1);
+}
+
+/// Waits until a server gives this reason not to serve the stream `OWN`, and sees that it does not.
+async fn holds_back(server: &Server, why: &str) {
+    eventually(async || get(server, "/doctorz"), |report| report.to_string().contains(why)).await;
+    let request = async_nats::Request::new().timeout(Some(Duration::from_secs(1)));
+    let ack = login(server, "a").await.send_request("OWN.x", request).await;
+    assert!(ack.is_err(), "{ack:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_waits_for_the_cluster_and_the_original_does_not() {
+    let Site { mut cluster, user, .. } = three().await;
+    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
+    store(&user, "OWN.x", "1").await;
+    cluster.servers.iter_mut().rev().for_each(|s| s.stop().unwrap());
+    let [first, _, third] = &mut cluster.servers[..] else { unreachable!() };
+    third.launch().unwrap();
+    assert_eq!(store(&login(third, "a").await, "OWN.x", "2").await, 2);
+    third.stop().unwrap();
+    let new = third.dir().join("new");
+    let original = std::mem::replace(&mut third.store, new);
+    copy(&original, &third.store);
+    third.launch().unwrap();
+    holds_back(third, "copied or restored").await;
+    first.launch().unwrap();
+    assert!(store(&login(third, "a").await, "OWN.x", "3").await > 2);
+    // Like the clone of a machine, this one has no sign of a copy in its files.
+    let mut args = third.args().to_vec();
+    let listens = args.iter().position(|arg| arg == "--cluster").unwrap() + 1;
+    args[listens] = format!("nats://127.0.0.1:{}", free_ports(1)[0]);
+    let mut clone = Server::prepare(&[], Some(&format!("jetstream {{}}\n{ACCOUNTS}"))).unwrap();
+    clone.set_args(&args);
+    clone.store = original;
+    clone.launch().unwrap();
+    until(|| clone.log(), || clone.log().contains("Duplicate Server Name"));
+    let log = clone.log();
+    // On a busy machine nobody may have answered in time.
+    if log.find("without a meta leader").is_none_or(|at| log[..at].contains("Duplicate Server")) {
+        holds_back(&clone, "under its name").await;
+    }
 }

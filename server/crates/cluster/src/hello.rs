@@ -313,8 +313,16 @@ pub enum Refusal {
 
 /// What [`Refusal::Login`] says to the peer.
 const LOGIN: &str = "Authorization Violation";
+/// What [`Refusal::ServerName`] says.
+const NAME_TAKEN: &str = "Duplicate Server Name";
 
 impl Refusal {
+    /// Whether the server `ours`, which connected, is refused because another one has its name.
+    pub fn is_for_name(&self, ours: &str) -> bool {
+        matches!(self, Refusal::Refused(words) if words == NAME_TAKEN)
+            || matches!(self, Refusal::ServerName { name, .. } if name == ours)
+    }
+
     /// What the peer's words mean to the one that connected: who refused whom, and why.
     pub fn by(self, theirs: &About, ours: &About) -> Self {
         match self {
@@ -335,7 +343,7 @@ impl Refusal {
                 "Rejecting connection, cluster name \"{their_cluster}\" does not match \
                  \"{our_cluster}\""
             ),
-            Refusal::ServerName { .. } => "Duplicate Server Name".to_owned(),
+            Refusal::ServerName { .. } => NAME_TAKEN.to_owned(),
             Refusal::Duplicate { .. } => "Duplicate Route".to_owned(),
             Refusal::Stranger(_) => "Unknown Protocol Operation".to_owned(),
             other => other.to_string(),

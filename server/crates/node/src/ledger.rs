@@ -35,6 +35,9 @@ pub struct Ledger {
     pub level: u32,
     /// Stores that a rescue gave up.
     pub lost: Vec<String>,
+    /// Which directory held the store when the cluster last took it; 0: not known. A copy of its
+    /// files lies in another one.
+    pub directory: u64,
     /// Why the cluster does not take this store any more.
     pub barred: Option<Finding>,
 }

@@ -52,7 +52,7 @@ pub fn start(server: &Arc<Server>) {
         while !own.is_stopped() {
             watch.look(&own);
             std::thread::sleep(PAUSE);
-            if !watch.is_on_probation(&own) {
+            if !watch.is_on_probation(&own) || watch.probation.is_overdue() {
                 std::thread::park_timeout(ROUND - PAUSE);
             }
         }
@@ -115,6 +115,7 @@ impl Watch {
         if let Some(js) = &js {
             self.survey.take(server, js);
             found.extend(self.examiner.examine(server, js, &self.survey));
+            found.extend(probation::suspicion(server, js).filter(|_| self.probation.is_overdue()));
             self.steward.round(server, js, &self.survey);
             self.note_election(server, js);
             status = self.status(server, js);

@@ -1,11 +1,13 @@
 //! A server that starts does not know yet whether its store is an old one. Streams with replicas
 //! need the others anyway. Those without would acknowledge messages that go into quarantine a
 //! moment later, so what comes for them waits until the registry's leader speaks to this server.
-//! If none does they are served all the same: they must outlive the loss of a majority.
+//! If none does they are served all the same: they must outlive the loss of a majority. Not so
+//! where there is a sign of a copy: the files are new ones, or another server has this one's name.
 
 use crate::jetstream::JetStream;
 use crate::server::Server;
 use crate::shard::mailbox::Mail;
+use gust_cluster::doctor::{Fault, Finding};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
@@ -23,14 +25,40 @@ pub(super) fn begin(server: &Server, js: &JetStream) {
 #[derive(Default)]
 pub(super) struct Probation(Option<Instant>);
 
+/// Why the server goes on waiting for a leader, if it does.
+pub(super) fn suspicion(server: &Server, js: &JetStream) -> Option<Finding> {
+    let cluster =
+        js.cluster.as_ref().filter(|_| js.is_on_probation() && js.assets.leader() == 0)?;
+    let (kind, sign, remedy) = if server.routes.has_namesake.load(Relaxed) {
+        (Fault::StoreCopied, "another server runs under its name", "stop one of both")
+    } else if cluster.admission.is_copy() {
+        let remedy =
+            "start a majority of the servers; if they are gone for good: `gust cluster rescue`";
+        (Fault::NoQuorum, "its store was copied or restored, and may be out of date", remedy)
+    } else {
+        return None;
+    };
+    Some(Finding::new(kind, &server.name, format!("its streams wait: {sign}"), remedy))
+}
+
 impl Probation {
+    /// Whether it has lasted longer than at an ordinary start.
+    pub fn is_overdue(&self) -> bool {
+        self.0.is_some_and(|since| since.elapsed() >= PATIENCE)
+    }
+
     /// Ends it if it is time; whether it goes on. Not to be called for a store that is barred.
     pub fn lasts(&mut self, server: &Server, js: &JetStream) -> bool {
+        if let Some(cluster) = js.cluster.as_ref().filter(|_| js.assets.leader() > 0) {
+            cluster.admission.confirm();
+        }
         if !js.is_on_probation() {
             return false;
         }
         if js.assets.leader() == 0 {
-            if self.0.get_or_insert_with(Instant::now).elapsed() < PATIENCE {
+            if self.0.get_or_insert_with(Instant::now).elapsed() < PATIENCE
+                || suspicion(server, js).is_some()
+            {
                 return true;
             }
             tracing::info!("JetStream: serving streams with one replica without a meta leader");
