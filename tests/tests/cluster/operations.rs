@@ -331,3 +331,28 @@ async fn a_move_by_tags_is_taken_back_with_its_tags() {
     settles(user, "S", 1, |on| on == ["n2"]).await;
     assert_eq!(info(user, "S").await["config"]["placement"]["tags"], json!(["n2"]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_voters_of_the_registry_spread_over_the_zones() {
+    let ports = free_ports(4);
+    let start = |n: usize| {
+        let zone = ["a", "a", "b", "c"][n];
+        let config = format!("server_tags: [az:{zone}]\njetstream {{ unique_tag: \"az:\" }}");
+        server(&flags(&ports[..3.max(n + 1)], n), &config)
+    };
+    let mut cluster = Cluster { servers: (0..3).map(start).collect() };
+    let c = cluster.client(2).await;
+    create(&c, "S", json!({})).await;
+    cluster.servers.push(start(3));
+    let group = |n: usize| get(&cluster.servers[n], "/raftz")["$SYS"]["_meta_"].clone();
+    for (at, other) in [(2, 3), (3, 2)] {
+        let votes =
+            || group(at)["peers"][group(other)["id"].as_str().unwrap_or_default()]["voter"] == true;
+        let is_learner = |peer: &Value| peer["voter"] != true;
+        until(
+            || group(at).to_string(),
+            || votes() && group(at)["peers"].as_object().unwrap().values().any(is_learner),
+        );
+    }
+    assert_eq!(group(2)["size"], 3);
+}

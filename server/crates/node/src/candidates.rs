@@ -75,8 +75,7 @@ impl<'a> Rule<'a> {
 
     /// The tag by which a server has to differ from the others.
     fn mark(&self, server: &Candidate) -> Option<String> {
-        let own = server.tags.iter().find(|tag| starts_with(tag, self.unique));
-        own.map(|tag| tag.to_lowercase())
+        zone(&server.tags, self.unique)
     }
 
     /// Takes as many of `all` to those that `stay` as are `wanted`. Those with the fewest
@@ -126,6 +125,11 @@ impl<'a> Rule<'a> {
         }
         Ok(chosen)
     }
+}
+
+/// Which of a server's `tags` begins with the prefix `unique`, in lower case.
+pub fn zone(tags: &[String], unique: &str) -> Option<String> {
+    tags.iter().find(|tag| starts_with(tag, unique)).map(|tag| tag.to_lowercase())
 }
 
 fn starts_with(tag: &str, prefix: &str) -> bool {

@@ -90,6 +90,8 @@ pub struct Meta {
     absent: BTreeMap<u64, u32>,
     /// Groups in the log of which a registry that lacks changes cannot say whether they are here.
     pub(crate) logged: BTreeSet<u64>,
+    /// See [`Servers::zones`](crate::Servers::zones).
+    pub(crate) zones: BTreeMap<u64, String>,
     /// The log failed: nothing more is written.
     lost: bool,
 }
@@ -141,6 +143,7 @@ impl Meta {
             fresh: BTreeSet::new(),
             absent: BTreeMap::new(),
             logged: BTreeSet::new(),
+            zones: BTreeMap::new(),
             lost: false,
         })
     }

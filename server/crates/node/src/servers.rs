@@ -2,7 +2,7 @@
 //! itself, so an idle one need not speak at all.
 
 use gust_jetstream::registry::server_of;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module documentation. Servers are named by their replica of the registry.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -11,6 +11,8 @@ pub struct Servers {
     pub down: BTreeSet<u64>,
     /// Better not to lead: about to stop, or unable to store.
     pub unfit: BTreeSet<u64>,
+    /// The tag that begins with `unique_tag`, of those that are connected and have one.
+    pub zones: BTreeMap<u64, String>,
     /// This one is about to stop, and hands over what it leads.
     pub is_leaving: bool,
 }

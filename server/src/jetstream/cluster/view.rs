@@ -7,6 +7,7 @@ use crate::jetstream::JetStream;
 use crate::route::peer::Peer;
 use gust_cluster::found::NodeId;
 use gust_node::Servers;
+use gust_node::candidates::zone;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -36,7 +37,20 @@ impl Runner {
                 unfit.insert(*replica);
             }
         }
-        Servers { down, unfit, is_leaving: self.server.is_lame_duck() || (self.cut_off && has_hub) }
+        let options = self.server.options.load();
+        let unique = &options.jetstream.unique_tag;
+        let zone_of = |node: &NodeId| match *node == self.node {
+            true => zone(&options.server_tags, unique),
+            false => zone(&self.peers.get(node)?.about().gust.as_ref()?.tags, unique),
+        };
+        let zones =
+            all.iter().filter_map(|(replica, node)| Some((*replica, zone_of(node)?))).collect();
+        Servers {
+            down,
+            unfit,
+            zones,
+            is_leaving: self.server.is_lame_duck() || (self.cut_off && has_hub),
+        }
     }
 
     pub(super) fn reasons(&self, js: &JetStream) -> Vec<Reason> {

@@ -113,6 +113,7 @@ impl<A: Account> Engine<A> {
             return;
         }
         let gone: Vec<u64> = servers.down.difference(&self.servers.down).copied().collect();
+        self.with_meta(|meta| meta.zones.clone_from(&servers.zones));
         self.servers = servers;
         gone.iter().for_each(|server| self.with_meta(|meta| meta.left(*server)));
         for group in self.shared.clone() {

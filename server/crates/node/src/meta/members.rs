@@ -6,6 +6,7 @@ use gust_cluster::found::MOST_MEMBERS;
 use gust_jetstream::registry::{AssetChange, Registry, Server};
 use gust_raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
 use gust_raft::{Finish, Group};
+use std::collections::BTreeMap;
 
 /// Ticks after which a voter that does not follow gives its vote to a server that has none.
 const GONE: u32 = 600;
@@ -83,7 +84,11 @@ impl Meta {
                 let since = |id: &u64| (*id, self.absent.get(id).copied().unwrap_or(self.ticks));
                 self.absent = absent.map(since).collect();
                 let is_gone = |id| self.absent.get(&id).is_some_and(|at| self.ticks - at >= GONE);
-                let changes = self.assets.read(|r| next(group.members(), r, follows, is_gone));
+                let mut changes = self.assets.read(|r| next(group.members(), r, follows, is_gone));
+                if changes.is_empty() && self.absent.is_empty() {
+                    let fits = |id| follows(id) && !self.assets.read(|r| r.is_out(id));
+                    changes = spread(group.members(), group.node(), &self.zones, fits);
+                }
                 if changes.is_empty() {
                     return;
                 }
@@ -124,6 +129,28 @@ fn next(
     let size = [MOST_MEMBERS, VOTERS].into_iter().find(|size| *size <= voters.len() + spare.len());
     spare.truncate(size.unwrap_or(0).saturating_sub(voters.len()));
     spare
+}
+
+/// Gives a vote from the zone that has most to a learner that `fits`, in a zone that has at least
+/// two fewer: the loss of one zone should leave a quorum. The `leader` keeps its vote.
+fn spread(
+    members: &ConfState,
+    leader: u64,
+    zones: &BTreeMap<u64, String>,
+    fits: impl Fn(u64) -> bool,
+) -> Vec<ConfChangeSingle> {
+    let votes = |id: &u64| {
+        let zone = zones.get(id)?;
+        Some((members.voters.iter().filter(|v| zones.get(*v) == Some(zone)).count(), *id))
+    };
+    let old = members.voters.iter().filter(|id| **id != leader).filter_map(votes).max();
+    let new = members.learners.iter().filter(|id| fits(**id)).filter_map(votes).min();
+    match old.zip(new) {
+        Some(((most, old), (fewest, new))) if most >= fewest + 2 => {
+            vec![single(ConfChangeType::AddNode, new), single(ConfChangeType::AddLearnerNode, old)]
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Has the learner `to` vote in place of the voter that has least of the log, so that it can lead.
