@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # The console in a real browser against this workspace's `gust`.
 #
-#   tests/browser.sh [SUITE…]        suites: rules journey operate states pages managed api; scale
+#   tests/browser.sh [SUITE…]        suites: rules journey operate states pages managed api
+#                                    only if named: scale shifts pictures
 #
 # GUST_BINARY    the server to test (default: the debug build)
 # BROWSER_SHOTS  where screenshots of every page go (default: target/browser)
@@ -41,10 +42,11 @@ if ! cmp -s tests/browser/package-lock.json "$cache/installed"; then
     cp tests/browser/package-lock.json "$cache/installed"
 fi
 export SCHEMATHESIS="$cache/st/bin/schemathesis"
-if [ ! -x "$SCHEMATHESIS" ]; then
+if ! cmp -s tests/browser/requirements.txt "$cache/st/installed"; then
     { quiet python3 -m venv "$cache/st" &&
-        quiet "$cache/st/bin/pip" install -q schemathesis==4.32.5 hypothesis==6.177.3; } ||
+        quiet "$cache/st/bin/pip" install -q -r tests/browser/requirements.txt; } ||
         missing "schemathesis does not install"
+    cp tests/browser/requirements.txt "$cache/st/installed"
 fi
 if [ -z "${GUST_BINARY:-}" ]; then
     GUST_BINARY=$(tests/build-server.sh) || { echo "FAIL browser: gust does not build"; exit 1; }

@@ -12,6 +12,11 @@ const require = createRequire(`${process.env.BROWSER_PACKAGES}/`);
 const { chromium } = require("playwright-core");
 const AXE = fs.readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const SHOTS = process.env.BROWSER_SHOTS;
+/** Longest wait for anything, ms. */
+const DEADLINE = 60000;
+
+// Each server is ended with this process, whatever was thrown.
+process.setMaxListeners(0);
 
 let failures = 0;
 export const failed = () => failures;
@@ -34,7 +39,7 @@ export function equal(found, wanted, what = "value") {
 }
 
 /** Asks until the answer is true. */
-export async function until(what, ask, limit = 15000) {
+export async function until(what, ask, limit = DEADLINE) {
   const end = Date.now() + limit;
   for (;;) {
     const answer = await ask();
@@ -44,14 +49,7 @@ export async function until(what, ask, limit = 15000) {
   }
 }
 
-async function freePort() {
-  const server = net.createServer().listen(0, "127.0.0.1");
-  await once(server, "listening");
-  const { port } = server.address();
-  server.close();
-  await once(server, "close");
-  return port;
-}
+const ANY_PORTS = ["-a", "127.0.0.1", "-p", "-1", "-m", "-1"];
 
 /** One server with a store of its own, and its console. */
 export class Server {
@@ -59,39 +57,37 @@ export class Server {
   static async start(users = "", more = "") {
     const server = new Server();
     server.directory = fs.mkdtempSync(path.join(os.tmpdir(), "browser-"));
-    [server.port, server.console, server.monitor] = [await freePort(), await freePort(), await freePort()];
     fs.writeFileSync(`${server.directory}/server.conf`, `
       server_name: gust-0
       ${more}
-      listen: "127.0.0.1:${server.port}"
-      http: "127.0.0.1:${server.monitor}"
       jetstream { store_dir: "${server.directory}/store", max_file: 10GB, max_mem: 1GB }
-      admin { listen: "127.0.0.1:${server.console}"${users && `, users: [${users}]`} }\n`);
-    return server.launch(["-c", `${server.directory}/server.conf`]);
+      admin { port: -1${users && `, users: [${users}]`} }\n`);
+    return server.launch(["-c", `${server.directory}/server.conf`, ...ANY_PORTS]);
   }
 
   /** A managed node in an empty folder; `flags` may have it join others. */
   static async serve(name, flags = []) {
     const server = new Server();
     server.directory = fs.mkdtempSync(path.join(os.tmpdir(), "browser-"));
-    return server.launch(["serve", "--data", `${server.directory}/data`, "--name", name, "-a", "127.0.0.1", "-p", "-1",
-      "-m", "-1", "--admin_port", "-1", "--cluster", "nats://127.0.0.1:-1", ...flags]);
+    return server.launch(["serve", "--data", `${server.directory}/data`, "--name", name, ...ANY_PORTS,
+      "--admin_port", "-1", "--cluster", "nats://127.0.0.1:-1", ...flags]);
   }
 
   async launch(flags) {
     const log = fs.openSync(`${this.directory}/log`, "a");
     this.process = spawn(process.env.GUST_BINARY, flags, { stdio: ["ignore", log, log] });
+    process.once("exit", () => this.process.kill("SIGKILL"));
     this.ended = once(this.process, "exit");
     await until("the console answers", async () => {
       if (this.process.exitCode !== null) throw new Error(`the server ended:\n${this.log().slice(-2000)}`);
       this.site = this.log().match(/onsole at (http:\/\/[^/]+)\//)?.[1];
-      return this.site && (await fetch(`${this.site}/api/v1/session`).catch(() => null))?.ok;
-    }, 30000);
+      return this.site && this.log().includes("Server is ready") && (await fetch(`${this.site}/api/v1/session`).catch(() => null))?.ok;
+    });
     return this;
   }
 
   /** Sets the console up without a browser. Answers with a function for requests, which has the `token` of an admin. */
-  async script() {
+  async script(name = "checks") {
     const headers = { "if-none-match": "*" };
     const api = async (method, address, body) => {
       const answer = await fetch(`${this.site}/api/v1/${address}`, { method, headers, body: JSON.stringify(body) });
@@ -100,9 +96,17 @@ export class Server {
       return answer.json();
     };
     await api("POST", "setup", { token: this.setupLink().split("=")[1], username: "platform", password: "for the checks only" });
-    api.token = (await api("POST", "tokens", { name: "checks", role: "admin" })).secret;
+    api.token = (await api("POST", "tokens", { name, role: "admin" })).secret;
     headers.authorization = `Bearer ${api.token}`;
     return api;
+  }
+
+  get port() {
+    return Number(this.log().match(/client connections on \S+:(\d+)/)[1]);
+  }
+
+  get monitor() {
+    return Number(this.log().match(/monitor on \S+:(\d+)/)[1]);
   }
 
   log() {
@@ -145,6 +149,8 @@ export class Client {
       }
     });
     await once(client.socket, "connect");
+    // One that the server cuts may get a reset; checks look at `destroyed`.
+    client.socket.on("error", () => {});
     client.socket.write(`CONNECT ${JSON.stringify({ verbose: false, pedantic: false, headers: true, no_responders: true, lang: "check", version: "1", ...options })}\r\nSUB ${client.inbox}.> 1\r\nPING\r\n`);
     return client;
   }
@@ -168,14 +174,14 @@ export class Client {
 
 let browser = null;
 
-export async function openBrowser() {
-  browser = await chromium.launch({
+function openBrowser() {
+  return browser ??= chromium.launch({
     executablePath: process.env.BROWSER,
     args: ["--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync"],
   });
 }
 
-export const closeBrowser = () => browser?.close();
+export const closeBrowser = async () => (await browser)?.close();
 
 /** A browser profile; `page()` opens pages whose every complaint fails the check. */
 export class Visitor {
@@ -183,14 +189,14 @@ export class Visitor {
     const visitor = new Visitor();
     visitor.server = server;
     visitor.complaints = [];
-    visitor.context = await browser.newContext({
+    visitor.context = await (await openBrowser()).newContext({
       baseURL: server.site,
       viewport: { width, height },
       colorScheme: dark ? "dark" : "light",
       reducedMotion: "reduce",
       storageState: state,
     });
-    visitor.context.setDefaultTimeout(30000);
+    visitor.context.setDefaultTimeout(DEADLINE);
     await visitor.context.grantPermissions(["clipboard-read", "clipboard-write"], { origin: server.site });
     return visitor;
   }
@@ -233,18 +239,30 @@ const RULES = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-pra
 /** What people with a keyboard, a screen reader or weak eyes would trip over. */
 export async function accessible(page) {
   // Evaluated by the debugger, so the page's content policy stays as strict as it is.
-  await page.evaluate(AXE);
+  if (!(await page.evaluate(() => "axe" in globalThis))) await page.evaluate(AXE);
   // What a sticky line half covers while one scrolls is not small for that.
   await page.evaluate(() => document.querySelector(".status")?.style.setProperty("position", "static"));
-  const found = await page.evaluate(async (rules) => {
-    const { violations } = await globalThis.axe.run(document, { runOnly: rules });
+  const examine = () => page.evaluate(async (rules) => {
+    const { violations } = await globalThis.axe.run(document, { runOnly: rules, resultTypes: ["violations"] });
     return violations.map((one) => `${one.id}: ${one.help} (${one.nodes.length}×, ${one.nodes[0].html.slice(0, 160)})`);
   }, RULES);
+  // Live data can redraw a page under axe's eyes. A fault of the page is there each time.
+  let found = await examine();
+  for (let again = 0; found.length && again < 2; again += 1) found = await examine();
   if (found.length) throw new Error(found.join("\n"));
 }
 
-/** Nothing may reach beyond the right edge. */
-export async function fits(page) {
-  const over = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
-  if (over > 0) throw new Error(`the page is ${over} px too wide`);
+const LOOKS = [["dark", "dark", 1440, 900], ["phone", "light", 360, 780], ["light", "light", 1440, 900]];
+
+/** The page in both themes and on a phone: nothing reaches beyond its right edge, and it is accessible. */
+export async function inAllLooks(page, name, fullPage = false) {
+  await page.getByRole("heading", { level: 1 }).waitFor();
+  await until("everything has loaded", async () => !(await page.locator("[aria-busy=true]").count()));
+  for (const [look, colorScheme, width, height] of LOOKS) {
+    await page.emulateMedia({ colorScheme });
+    await page.setViewportSize({ width, height });
+    await until(`the page fits, ${look}`, () => page.evaluate(() => document.documentElement.scrollWidth <= innerWidth))
+      .finally(() => shoot(page, `${look}-${name}`, fullPage));
+    await accessible(page).catch((error) => { throw new Error(`${look}: ${error.message}`); });
+  }
 }

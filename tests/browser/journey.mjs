@@ -1,5 +1,6 @@
 // From a fresh server to consumed messages, as a new owner would go, with the console alone.
 
+import { execFileSync } from "node:child_process";
 import { Client, Server, Visitor, accessible, check, equal, shoot, until } from "./harness.mjs";
 
 const NAME = "platform";
@@ -103,11 +104,18 @@ export default async function journey() {
       const client = await Client.connect(server.port);
       const message = await client.request("$JS.API.CONSUMER.MSG.NEXT.ORDERS.packer");
       equal(JSON.parse(message.text).total, 120, "the first order");
-      client.publish(message.reply, "+ACK");
+      await client.request(message.reply, "+ACK");
       client.close();
       await page.locator(".fact", { hasText: "Lag" }).getByText("2", { exact: true }).waitFor();
     });
+    await step("a stored message is published again, in spite of its id", async () => {
+      await page.goto("/messages");
+      await page.getByRole("button", { name: "Republish", exact: true }).click();
+      await page.getByRole("dialog").getByRole("button", { name: "Republish" }).click();
+      await toast("Stored in ORDERS as 4");
+    });
     await step("a pause shows and ends", async () => {
+      await page.goto("/consumers/$G/ORDERS/packer");
       await page.getByRole("button", { name: "Pause" }).click();
       await page.getByRole("dialog").getByRole("button", { name: "Pause" }).click();
       await toast("packer is paused");
@@ -148,7 +156,8 @@ export default async function journey() {
       await toast("ORDERS is deleted");
       await page.getByText("No streams yet").waitFor();
       await shoot(page, "streams-empty");
-    });
+      // The page of the stream may ask for it once more while it is deleted.
+    }, /404.*streams\/ORDERS/);
     await step("the audit list tells all of it", async () => {
       await page.goto("/audit");
       for (const words of ["ORDERS", "packer", "wallboard"]) await page.locator("td", { hasText: words }).first().waitFor();
@@ -164,6 +173,15 @@ export default async function journey() {
       await shoot(page, "login-refused");
       await accessible(page);
     }, /401/);
+    await step("who is locked out gets in with a token from the server's machine", async () => {
+      const said = execFileSync(process.env.GUST_BINARY, ["admin", "reset-password", "-c", `${server.directory}/server.conf`]);
+      await page.getByRole("button", { name: "Locked out?" }).click();
+      await page.getByLabel("Token").fill(String(said).trim().split("\n").at(-1));
+      await shoot(page, "locked-out");
+      await accessible(page);
+      await page.getByRole("button", { name: "Set password and log in" }).click();
+      await page.getByText("Set a new password with gust admin reset-password").waitFor();
+    });
   } finally {
     await visitor.leave();
     await server.stop();

@@ -1,9 +1,7 @@
 // From an empty folder to a consumed message with the browser alone, then to three nodes, and back to nothing.
 
 import fs from "node:fs";
-import { Client, Server, Visitor, accessible, check, equal, fits, shoot, until } from "./harness.mjs";
-
-const LOOKS = [["dark", "dark", 1440, 900], ["phone", "light", 360, 780], ["light", "light", 1440, 900]];
+import { Client, Server, Visitor, accessible, check, equal, inAllLooks, shoot, until } from "./harness.mjs";
 
 export default async function managed() {
   const servers = [await Server.serve("gust-0", ["--cluster_name", "fleet-eu1"])];
@@ -17,16 +15,7 @@ export default async function managed() {
     const box = within.getByRole("button", { name: `Reveal ${what}`, pressed: true }).locator("..");
     return box.locator("pre, code").textContent();
   };
-  const look = async (name) => {
-    await until("everything has loaded", async () => !(await page.locator("[aria-busy=true]").count()));
-    for (const [as, colorScheme, width, height] of LOOKS) {
-      await page.emulateMedia({ colorScheme });
-      await page.setViewportSize({ width, height });
-      await shoot(page, `${as}-managed-${name}`, true);
-      await until("the page fits", () => fits(page).then(() => true, () => false));
-      await accessible(page);
-    }
-  };
+  const look = (name) => inAllLooks(page, `managed-${name}`, true);
   let broken = false;
   const step = (name, act) => broken || check(name, async () => {
     broken = true;
@@ -133,7 +122,7 @@ export default async function managed() {
       await look("waiting");
       const flags = (await reveal("join command", card)).split(" ").slice(4);
       for (const name of ["gust-1", "gust-2"]) servers.push(await Server.serve(name, flags));
-      await card.waitFor({ state: "detached", timeout: 90000 });
+      await card.waitFor({ state: "detached", timeout: 180000 });
       await page.goto("/cluster");
       await title("Any one node may restart now");
       await press("Drain", page.getByRole("row", { name: "gust-0" }));

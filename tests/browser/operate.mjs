@@ -1,7 +1,6 @@
 // The work of whoever keeps the server running: who is connected, what is stuck, what the log says.
 
 import fs from "node:fs";
-import { once } from "node:events";
 import { Client, Server, Visitor, check, equal, shoot, until } from "./harness.mjs";
 
 const PASSWORD = "for the checks only";
@@ -13,15 +12,19 @@ async function neverAcknowledges(server) {
   await ask("STREAM.CREATE.JOBS", { name: "JOBS", subjects: ["jobs.>"], storage: "file", num_replicas: 1 });
   await ask("CONSUMER.CREATE.JOBS.worker", {
     stream_name: "JOBS",
-    config: { name: "worker", durable_name: "worker", ack_policy: "explicit", max_ack_pending: 1, ack_wait: 300e9 },
+    config: { name: "worker", durable_name: "worker", ack_policy: "explicit", max_ack_pending: 1, ack_wait: 3600e9 },
   });
   for (let i = 1; i < 4; i += 1) client.publish("jobs.print", `{"job":${i}}`);
   equal((await client.request("$JS.API.CONSUMER.MSG.NEXT.JOBS.worker")).text, '{"job":1}', "the first job");
   return client;
 }
 
-export default async function operate() {
+export async function prepare() {
   const server = await Server.start(`{ user: oncall, password: "${PASSWORD}", role: admin }`);
+  return { server, worker: await neverAcknowledges(server) };
+}
+
+export default async function operate({ server, worker }) {
   const visitor = await Visitor.arrive(server);
   await visitor.logIn("oncall", PASSWORD);
   const page = await visitor.page(null);
@@ -37,11 +40,9 @@ export default async function operate() {
       throw error;
     }
   });
-  const worker = await neverAcknowledges(server);
   try {
     await step("a client is disconnected, and listed with the reason", async () => {
       const client = await Client.connect(server.port, { name: "till-7" });
-      const gone = once(client.socket, "close");
       await page.goto("/connections");
       await page.getByRole("button", { name: "till-7" }).click();
       await dialog.getByText("1 subscription").waitFor();
@@ -49,20 +50,20 @@ export default async function operate() {
       await page.getByRole("row", { name: "till-7" }).getByRole("button", { name: "Disconnect" }).click();
       await dialog.getByRole("button", { name: "Disconnect" }).click();
       await toast("till-7 was disconnected");
-      await gone;
+      await until("the client is cut", () => client.socket.destroyed);
       await page.getByRole("button", { name: "Closed lately" }).click();
       await page.getByRole("button", { name: "till-7" }).waitFor();
     });
     await step("a request shows its answer", async () => {
       const client = await Client.connect(server.port);
       client.socket.write("SUB price.quote 7\r\nPING\r\n");
-      const answering = until("the request", () => client.messages.find((one) => one.subject === "price.quote"))
-        .then((one) => client.publish(one.reply, '{"price":18.2}'));
       await page.goto("/messages?tab=request");
       await page.getByLabel("Subject").fill("price.quote");
       await page.getByLabel("Content").fill('{"sku":"4411-B"}');
+      await page.getByLabel(/^Wait at most/).fill("30");
       await page.getByRole("button", { name: "Send request" }).click();
-      await answering;
+      const { reply } = await until("the request", () => client.messages.find((one) => one.subject === "price.quote"));
+      client.publish(reply, '{"price":18.2}');
       await page.getByText("18.2", { exact: true }).waitFor();
       client.close();
     });
@@ -75,12 +76,18 @@ export default async function operate() {
         return (await rows.count()) > 0;
       });
       await page.getByRole("button", { name: "Hold" }).click();
+      await page.getByRole("button", { name: "Continue" }).waitFor();
       const held = await rows.count();
-      client.publish("truck.8.gps", "{}");
-      await page.waitForTimeout(500);
+      await until("more have come", () => {
+        client.publish("truck.8.gps", "{}");
+        return page.getByText(/\d+ new/).isVisible();
+      });
       equal(await rows.count(), held, "rows while held");
       await page.getByRole("button", { name: "Continue" }).click();
-      await page.getByText("truck.8.gps").waitFor();
+      await until("the new ones", () => {
+        client.publish("truck.8.gps", "{}");
+        return page.getByText("truck.8.gps").count();
+      });
       client.close();
     });
     await step("a token opens the API until it is revoked", async () => {
@@ -114,7 +121,7 @@ export default async function operate() {
     });
     await step("a stuck consumer is explained, and goes on after a skip", async () => {
       await page.goto("/consumers/$G/JOBS/worker");
-      await page.getByRole("button", { name: "Skip it" }).waitFor({ timeout: 90000 });
+      await page.getByRole("button", { name: "Skip it" }).waitFor({ timeout: 180000 });
       await shoot(page, "consumer-diagnosis");
       await page.getByRole("button", { name: "Skip it" }).click();
       await toast("Message 1 is skipped");

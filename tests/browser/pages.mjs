@@ -1,6 +1,6 @@
 // Every page in both themes, wide and on a phone: it fits, it is accessible, nothing complains.
 
-import { Client, Server, Visitor, accessible, check, fits, shoot, until } from "./harness.mjs";
+import { Client, Server, Visitor, check, inAllLooks, until } from "./harness.mjs";
 
 const PASSWORD = "for the checks only";
 
@@ -10,12 +10,6 @@ const PAGES = {
   "consumer-new": "consumers/new", messages: "messages?account=$G&stream=ORDERS", live: "messages?tab=live", publish: "messages?tab=publish", request: "messages?tab=request",
   insights: "insights?range=5m", logs: "logs", connections: "connections", closed: "connections?state=closed", cluster: "cluster", alerts: "alerts", audit: "audit", settings: "settings",
 };
-
-const LOOKS = [
-  { name: "light", width: 1440, height: 900 },
-  { name: "dark", width: 1440, height: 900, dark: true },
-  { name: "phone", width: 360, height: 780 },
-];
 
 /** Streams, consumers and traffic as an ordinary server has them. */
 async function fill(server) {
@@ -37,52 +31,42 @@ async function fill(server) {
     if (i % 5 === 0) client.publish("mail.send.welcome", "Hello");
   }
   // Five messages are taken and never acknowledged: that is the limit of this consumer.
-  client.publish("$JS.API.CONSUMER.MSG.NEXT.ORDERS.stuck", JSON.stringify({ batch: 5, expires: 5e9 }), `${client.inbox}.taken`);
+  client.publish("$JS.API.CONSUMER.MSG.NEXT.ORDERS.stuck", JSON.stringify({ batch: 5 }), `${client.inbox}.taken`);
   await until("the messages are taken", () => client.messages.filter((one) => one.subject.startsWith("orders.")).length >= 5);
-  const beat = setInterval(() => client.publish("orders.eu.created", "{}"), 100);
+  const beat = setInterval(() => client.publish("orders.eu.created", "{}"), 250);
   return () => {
     clearInterval(beat);
     client.close();
   };
 }
 
-const AT_ONCE = 3;
+const AT_ONCE = 2;
 
-export default async function pages() {
+export async function prepare() {
   const server = await Server.start(`{ user: oncall, password: "${PASSWORD}", role: admin }`);
-  const leave = await fill(server);
-  const first = await Visitor.arrive(server);
-  await first.logIn("oncall", PASSWORD);
-  const state = await first.context.storageState();
-  await first.leave();
-  // The history has a few rows to draw.
-  await until("two rows of history", async () => {
-    const answer = await fetch(`${server.site}/api/v1/metrics/query?range=5m&ids=memory`, { headers: { cookie: `${state.cookies[0].name}=${state.cookies[0].value}` } });
-    return (await answer.json()).t.length > 1;
-  }, 60000);
-  const only = process.env.BROWSER_LOOK;
-  const open = LOOKS.filter((look) => !only || look.name === only)
-    .flatMap((look) => Object.entries(PAGES).map(([name, address]) => ({ look, name, address })));
+  return { server, leave: await fill(server) };
+}
+
+export default async function pages({ server, leave }) {
+  const open = Object.entries(PAGES);
   const work = async () => {
-    for (let next; (next = open.shift()); ) await check(`${next.name}, ${next.look.name}`, () => visit(server, state, next));
+    const visitor = await Visitor.arrive(server);
+    await visitor.logIn("oncall", PASSWORD);
+    const page = await visitor.page(null);
+    // From then on pages show the same in every run, and have history to draw.
+    await until("a consumer is stuck", async () =>
+      (await (await page.request.get("/api/v1/consumers")).json()).counts.stuck, 180000);
+    while (open.length) {
+      const [name, address] = open.shift();
+      await check(name, async () => {
+        await page.goto(`/${address}`);
+        await inAllLooks(page, name);
+        visitor.calm();
+      });
+    }
+    await visitor.leave();
   };
   await Promise.all(Array.from({ length: AT_ONCE }, work));
   leave();
   await server.stop();
-}
-
-async function visit(server, state, { look, name, address }) {
-  const visitor = await Visitor.arrive(server, { ...look, state });
-  try {
-    const page = await visitor.page(`/${address}`);
-    await page.getByRole("heading", { level: 1 }).waitFor();
-    await until("everything has loaded", async () => !(await page.locator("[aria-busy=true]").count()));
-    await page.waitForTimeout(300);
-    await shoot(page, `${look.name}-${name}`);
-    await fits(page);
-    await accessible(page);
-    visitor.calm();
-  } finally {
-    await visitor.leave();
-  }
 }

@@ -1,7 +1,7 @@
-// Measures how pages jump while they load, and lists and /metrics over 1,000 streams with 10,000 consumers.
+// Measures lists and /metrics over 1,000 streams with 10,000 consumers.
 
 import { setTimeout as pause } from "node:timers/promises";
-import { Client, Server, Visitor, until } from "./harness.mjs";
+import { Client, Server, until } from "./harness.mjs";
 
 async function time(what, act) {
   const took = [];
@@ -19,18 +19,6 @@ export default async function scale() {
   const server = await Server.start();
   const [ask, client] = [await server.script(), await Client.connect(server.port)];
   try {
-    const visitor = await Visitor.arrive(server);
-    await visitor.logIn("platform", "for the checks only");
-    for (const address of ["/", "/streams", "/settings"]) {
-      const page = await visitor.page(address);
-      await pause(3000);
-      console.log(`layout shift of ${address}:`, await page.evaluate(() => {
-        const watch = new PerformanceObserver(() => {});
-        watch.observe({ type: "layout-shift", buffered: true });
-        return watch.takeRecords().reduce((sum, shift) => sum + shift.value, 0).toFixed(3);
-      }));
-    }
-    await visitor.leave();
     for (let round = -1; round < 10; round += 1) {
       for (let i = 0; i < 1000; i += 1) {
         const [name, consumer] = [`ORDERS_${i}`, `worker-${round}`];

@@ -14,8 +14,10 @@ export default async function states() {
       await act();
       visitor.calm(expected);
     } finally {
-      visitor.complaints.length = 0;
+      // What this step provoked must not reach the next one.
       await page.unrouteAll({ behavior: "ignoreErrors" });
+      await page.goto("about:blank");
+      visitor.complaints.length = 0;
     }
   });
   try {
@@ -71,8 +73,12 @@ export default async function states() {
     await step("the keyboard reaches everything", async () => {
       await page.goto("/");
       await page.getByRole("heading", { level: 1 }).waitFor();
-      await page.keyboard.press("g");
-      await page.keyboard.press("s");
+      await page.getByText("Live", { exact: true }).waitFor();
+      // The second key counts only soon after the first.
+      await until("g s leads to the streams", async () => {
+        await page.keyboard.type("gs");
+        return page.evaluate(() => location.pathname === "/streams");
+      });
       await page.getByRole("heading", { level: 1, name: "Streams" }).waitFor();
       await until("the title has the focus", () => page.evaluate(() => document.activeElement.textContent === "Streams"));
       await page.keyboard.press("Control+k");
@@ -85,13 +91,13 @@ export default async function states() {
       await page.getByRole("dialog").getByText("Reading wind barbs").waitFor();
       await shoot(page, "keys");
       await page.keyboard.press("Escape");
-      equal(await page.getByRole("dialog").count(), 0, "open dialogs");
+      await page.getByRole("dialog").waitFor({ state: "hidden" });
     });
     await step("the theme is switched and kept", async () => {
       const dark = () => page.evaluate(() => getComputedStyle(document.documentElement).colorScheme);
       await page.goto("/");
       await page.getByRole("button", { name: "Switch theme" }).click();
-      equal(await dark(), "dark", "the theme");
+      await until("the theme is dark", async () => (await dark()) === "dark");
       await page.reload();
       await page.getByRole("button", { name: "Switch theme" }).waitFor();
       equal(await dark(), "dark", "the theme after loading again");
@@ -133,8 +139,8 @@ export default async function states() {
       await page.getByText("This is not current.").waitFor();
       await shoot(page, "offline");
       await visitor.context.setOffline(false);
-      await page.getByText("This is not current.").waitFor({ state: "detached", timeout: 20000 });
-      await page.getByText("Live", { exact: true }).waitFor({ timeout: 20000 });
+      await page.getByText("This is not current.").waitFor({ state: "detached" });
+      await page.getByText("Live", { exact: true }).waitFor();
     }, /ERR_INTERNET_DISCONNECTED|Failed to load|net::/);
   } finally {
     await visitor.leave();
@@ -153,9 +159,9 @@ async function leafnodes() {
     await visitor.logIn("oncall", "for the checks only");
     const page = await visitor.page(null);
     await page.goto("/cluster");
-    await page.getByText("Connected", { exact: true }).waitFor({ timeout: 30000 });
+    await page.getByText("Connected", { exact: true }).waitFor();
     await hub.stop();
-    await page.getByText(`gust-0 to ${address}: `).waitFor({ timeout: 30000 });
+    await page.getByText(`gust-0 to ${address}: `).waitFor();
     await shoot(page, "cluster-cut-off");
     await accessible(page);
     visitor.calm();

@@ -12,8 +12,8 @@ export function Editor({ form, kind, name, edits, sound, path, back, again, save
   const [reviewing, setReviewing] = useState(false);
   const { outlook, busy } = form;
   const changed = !edits || outlook?.changes.length > 0;
-  const ready = outlook?.valid && sound && changed && !busy;
   const last = reviewing && outlook;
+  const ready = outlook?.valid && sound && changed && !busy && (!last || form.checked);
   const refused = async (problem) => {
     if (!(problem instanceof Problem)) throw problem;
     if (problem.slug !== "etag-mismatch") {

@@ -23,6 +23,8 @@ export function useDraft({ address, base, etag, sound, asKnown = (draft) => draf
   const condition = start.etag ? { match: start.etag } : { fresh: true };
   const text = JSON.stringify(draft);
   const ready = sound(draft);
+  const question = `${address} ${start.etag} ${text}`;
+  const [answered, setAnswered] = useState(null);
   useEffect(() => {
     if (!ready) {
       setOutlook(null);
@@ -33,6 +35,7 @@ export function useDraft({ address, base, etag, sound, asKnown = (draft) => draf
       try {
         setOutlook(await call("PUT", address,
           { query: { dry_run: true }, body: asKnown(draft), signal: stop.signal, ...condition }));
+        setAnswered(question);
         setProblem(null);
       } catch (error) {
         if (!(error instanceof Problem)) return;
@@ -48,6 +51,8 @@ export function useDraft({ address, base, etag, sound, asKnown = (draft) => draf
   return {
     draft,
     outlook,
+    /** Whether `outlook` is that of the draft as it is now. */
+    checked: answered === question,
     problem,
     busy,
     base: start.base,

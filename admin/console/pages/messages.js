@@ -245,6 +245,7 @@ function Live({ query }) {
   // Held lines stay as they are while new ones gather behind them.
   const shown = useRef([]);
   if (!held) shown.current = lines;
+  const gathered = (lines[0]?.id ?? 0) - (shown.current[0]?.id ?? 0);
   if (accounts.error && !accounts.data) return html`
     <${Trouble} error=${accounts.error} retry=${accounts.reload} what="The list of accounts" />`;
   return html`<form class="tools" onSubmit=${(event) => { event.preventDefault(); refine({ subject: typed }); }}>
@@ -256,6 +257,7 @@ function Live({ query }) {
       <button class="btn s">Watch</button>
       <button type="button" class="btn s" aria-pressed=${held} onClick=${() => hold(!held)}>
         <${Icon} name=${held ? "play" : "pause"} />${held ? "Continue" : "Hold"}</button>
+      ${gathered > 0 && html`<span class="small mid">${whole(gathered)} new</span>`}
       <span class="grow"></span>
       <span class="small mid">
         ${skipped > 0 ? `${plural(skipped, "message")} not shown: at most 50 a second are`
