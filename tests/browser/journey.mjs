@@ -1,6 +1,7 @@
 // From a fresh server to consumed messages, as a new owner would go, with the console alone.
 
 import { execFileSync } from "node:child_process";
+import fs from "node:fs";
 import { Client, Server, Visitor, accessible, check, equal, shoot, until } from "./harness.mjs";
 
 const NAME = "platform";
@@ -143,6 +144,11 @@ export default async function journey() {
       await page.getByText("By somebody else", { exact: true }).waitFor();
       await page.getByText("3 days").first().waitFor();
     }, /412/);
+    await step("the definitions are exported", async () => {
+      await page.goto("/streams");
+      const [file] = await Promise.all([page.waitForEvent("download"), page.getByText("Export definitions").click()]);
+      equal(JSON.parse(fs.readFileSync(await file.path())).streams[0].consumers[0].name, "packer");
+    });
     await step("a viewer looks and changes nothing", () => viewer(server, page, toast));
     await step("deleting needs the name and says what goes", async () => {
       await page.goto("/streams/$G/ORDERS");

@@ -19,14 +19,14 @@ export default function Consumer({ account, stream, consumer }) {
     <a href=${to`streams/${account}/${stream}`} class="mono">${stream}</a>`;
   if (!load.data) return html`<${Head} path=${path} name=${consumer} />
     <${Loaded} load=${load} what=${`The consumer ${consumer}`} />`;
-  const { config, mode, info, diagnosis } = load.data;
+  const { config, mode, info } = load.data;
   const filters = config.filter_subjects?.length ? config.filter_subjects : config.filter_subject
     ? [config.filter_subject] : [];
   return html`
     <${Head} path=${path} name=${consumer}
       acts=${mayChange.value && html`<${Actions} of=${load.data} address=${address} reload=${load.reload} />`}>
       <p class="row wrap under">${filters.map((filter) => html`<${Subject} value=${filter} box />`)}
-        ${!filters.length && html`<span>Everything in the stream</span>`}<span>${manner(mode, config)}</span>
+        ${!filters.length && html`<span>Everything in the stream ·</span>`}<span>${manner(mode, config)}</span>
         ${config.description && html`<span>${config.description}</span>`}</p><//>
     <${Loaded} load=${load}>${() => html`
       <${Diagnosis} of=${load.data} address=${address} reload=${load.reload} />
@@ -34,6 +34,7 @@ export default function Consumer({ account, stream, consumer }) {
       <div class="sheet cols gapped">
         <${History} of=${load.data} />
         <div class="stack">
+          ${load.data.state === "stuck" && html`<${Unacked} of=${load.data} />`}
           ${mode === "pull" && html`<${ReadIt} account=${account} stream=${stream} consumer=${consumer} />`}
           <section class="cell"><div class="cell-h"><h2>Position</h2></div><${Pairs} of=${[
             ["Delivered up to", html`${whole(info.delivered.stream_seq)} ${when(info.delivered.last_active)}`],
@@ -56,11 +57,18 @@ export default function Consumer({ account, stream, consumer }) {
         </div></div>`}<//>`;
 }
 
-const when = (at) => since(at) !== null && html`<span class="dim">${ago(at)}</span>`;
+const when = (at) => since(at) !== null && html`<span class="dim">· ${ago(at)}</span>`;
+
+const Unacked = ({ of: { account, stream, unacked, info } }) => html`<section class="cell flush">
+  <div class="cell-h"><h2>Waiting for ack</h2>
+    <span class="small dim">${info.num_ack_pending > unacked.length ? `the oldest ${unacked.length}` : "oldest first"}</span></div>
+  <table class="tight" aria-label="Waiting for ack">
+    <thead><tr><th>Message</th><th>Stored</th><th class="r">Deliveries</th></tr></thead>
+    <tbody>${unacked.map(({ seq, stored_at: stored, deliveries }) => html`<tr key=${seq}>
+      <td class="name"><a href=${to`messages?account=${account}&stream=${stream}&seq=${seq}`}>${whole(seq)}</a></td>
+      <td class="mid">${stored ? ago(stored) : "–"}</td><td class="r">${whole(deliveries)}</td></tr>`)}</tbody></table></section>`;
 
 // ── Diagnosis ──
-
-const HEADS = { bad: "Stuck", warn: "Falling behind", off: "Not delivering" };
 
 function Diagnosis({ of, address, reload }) {
   const { diagnosis: it, account, stream, name } = of;
@@ -81,7 +89,7 @@ function Diagnosis({ of, address, reload }) {
     <div class="cell">
       ${!well && html`<div class=${`row ${it.level === "off" ? "mid" : `${it.level}-t`}`}>
         <${Mark} kind=${it.level === "off" ? STATES[of.state] : it.level} />
-        <b>${of.text || HEADS[it.level]}
+        <b>${it.level === "warn" && of.state !== "behind" ? "Needs a look" : of.text}
           ${it.since_at && html`, since <${Clock} at=${it.since_at} as="minute" /> ${zone()}`}</b></div>`}
       <h2>${well && html`<span class="ok-t"><${Mark} kind="ok" /></span> `}${it.title}</h2><p>${it.text}</p>
       ${(seq || acts.length > 0) && html`<div class="row wrap acts">
@@ -118,6 +126,8 @@ function Numbers({ of }) {
   const eta = wait < 1 || !of.lag ? "now" : wait < Infinity ? span(wait) : of.state === "ok" ? "–" : "never";
   return html`<div class="gapped"><${Facts} label="Numbers">
     <${Fact} label="Lag" value=${whole(of.lag)} bad=${of.state === "stuck"} note=${growth} />
+    <${Fact} label="Oldest waiting" value=${of.oldest_at ? span(since(of.oldest_at)) : "–"}
+      note=${of.oldest_at && html`stored <${Clock} at=${of.oldest_at} />`} />
     <${Fact} label="Waiting for ack" value=${whole(info.num_ack_pending)} unit=${most > 0 && `of ${whole(most)}`}
       note=${config.ack_policy === "none" ? "needs none" : null} />
     <${Fact} label="Out" value=${rate(of.out_msgs_per_s)} unit="/s" note="delivered" />

@@ -6,8 +6,8 @@ import { Chart, Lines, total } from "../lib/chart.js";
 import { csv, download } from "../lib/download.js";
 import { bytes, moment, percent, rate, scaleEnd, short, whole } from "../lib/format.js";
 import { Icon, Mark } from "../lib/marks.js";
-import { Choice, Freshness, Head, Loaded, ask, localTime, useTitle } from "../lib/parts.js";
-import { refine } from "../lib/route.js";
+import { Choice, Clock, Freshness, Head, Loaded, ask, localTime, useTitle } from "../lib/parts.js";
+import { refine, to } from "../lib/route.js";
 
 const UNITS = {
   pct: percent,
@@ -56,6 +56,14 @@ export default function Insights({ query }) {
       ${() => answer.data && html`<${Matrix} metrics=${catalog.data.items} answer=${answer.data} />`}<//>`;
 }
 
+/** The last changes within the range: they often explain a bend in a line. */
+function Events({ since }) {
+  const all = useData("audit", { limit: 3 }, 15000).data?.items.filter((one) => Date.parse(one.at) >= since);
+  return html`<p class="events row wrap small"><a href=${to`audit`}>Changes</a>
+    ${all?.length === 0 && html`<span class="mid">None in the console in this time</span>`}
+    ${all?.reverse().map((one) => html`<span><b><${Clock} at=${one.at} as="minute" /></b> ${one.text}</span>`)}</p>`;
+}
+
 function Matrix({ metrics, answer }) {
   const nodes = nodesOf(answer);
   const [under, setUnder] = useState(null);
@@ -63,7 +71,7 @@ function Matrix({ metrics, answer }) {
   if (answer.t.length < 2) return html`
     <div class="sheet"><p class="cell mid">Measuring has just begun. The first lines appear in a few
       seconds.</p></div>`;
-  return html`<div class="sheet open"><div class="matrix" style=${{ "--nodes": nodes.length }}>
+  return html`<div class="sheet open"><${Events} since=${answer.t[0] * 1000} /><div class="matrix" style=${{ "--nodes": nodes.length }}>
     <div class="mh">${under === null ? (nodes.length > 1 ? "Whole cluster, now" : "Now")
       : `At ${moment(answer.t[place] * 1000, localTime.value).clock}`}</div>
     ${nodes.map((node) => html`<div class="mh" key=${node}><span class="ok-t"><${Mark} kind="ok" /></span>

@@ -139,7 +139,8 @@ const BUSIEST = [
   { title: "Messages", cls: "r", cell: (s) => whole(s.messages) },
   { title: "Size", cls: "ind",
     cell: (s) => html`<span class="row">
-      ${s.max_bytes > 0 && html`<${Meter} value=${(s.bytes / s.max_bytes) * 100} />`}${bytes(s.bytes)}</span>` },
+      ${s.max_bytes > 0 ? html`<${Meter} value=${(s.bytes / s.max_bytes) * 100} />`
+        : html`<span class="dim small p1 no-limit">no limit</span>`}${bytes(s.bytes)}</span>` },
   { title: "Largest lag", label: "Lag", cls: "r", cell: (s) => whole(s.largest_lag) },
 ];
 

@@ -260,7 +260,7 @@ function Review({ edits, draft, name, account, outlook }) {
                 : ""}`],
           ]} />`}
       ${lost.length > 0 && html`
-        <div class="gapped"><${Note} kind="bad" title="This deletes data.">${listed(lost)} will be gone. They cannot
+        <div class="gapped"><${Note} kind="bad" title="This deletes data.">About ${listed(lost)} will be gone. They cannot
           be brought back.<//></div>`}</section>
     ${outlook.warnings.length > 0
       && html`<section class="cell"><div class="cell-h"><h2>Good to know</h2></div>

@@ -1,13 +1,17 @@
 // All streams of all accounts.
 
 import { html, useState } from "../vendor/preact.js";
-import { mayStore, system, useList } from "../lib/api.js";
+import { get, mayStore, system, useList } from "../lib/api.js";
 import { restore } from "../lib/backup.js";
+import { download } from "../lib/download.js";
 import { ago, bytes, plural, whole } from "../lib/format.js";
 import { Calm, Icon, Mark, Meter, Peers, Rate, Subject } from "../lib/marks.js";
-import { Head, NoStore, Void, useTitle } from "../lib/parts.js";
+import { Head, NoStore, Void, attempt, useTitle } from "../lib/parts.js";
 import { Chip, Filter, Listing, NoMatch } from "../lib/table.js";
 import { refine, to } from "../lib/route.js";
+
+const save = () => attempt("Nothing was exported", async () =>
+  download("gust-definitions.json", JSON.stringify(await get("definitions"), null, 2), "application/json"));
 
 const worst = (issues) =>
   ["bad", "warn", "info"].map((level) => issues.find((issue) => issue.level === level)).find(Boolean);
@@ -95,7 +99,9 @@ export default function Streams({ query }) {
         A stream keeps the messages of the subjects you name, so that consumers can read them later and more than
         once. Without one, messages reach only those who listen at that moment.<//>`;
   return html`
-    <${Head} title="Streams" acts=${create && html`<button class="btn" onClick=${restore}>Restore</button>
+    <${Head} title="Streams" acts=${html`${list?.items.length > 0 && html`<button class="btn p1" onClick=${save}>
+      <${Icon} name="down" />Export definitions</button>`}
+      ${create && html`<button class="btn" onClick=${restore}>Restore</button>`}
       ${(narrowed || list?.items.length > 0) && create}`} />
     <${Listing} load=${load} label="Streams" columns=${COLUMNS} rowKey=${(s) => `${s.account}/${s.name}`}
       order=${sort} onOrder=${(next) => refine({ sort: next })} tools=${tools} narrowed=${narrowed} none=${none}

@@ -6,7 +6,7 @@ use super::list::{Columns, List};
 use super::streams::tagged;
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
-use crate::control::{ConsumerFacts, Message, Reading};
+use crate::control::{ConsumerFacts, Message, Reading, StreamFacts, Unacked};
 use crate::history::short;
 use crate::problem::Problem;
 use crate::time::{self, SECOND, now};
@@ -17,6 +17,8 @@ use std::cmp::Reverse;
 
 /// States that are quick filters.
 const FILTERS: [&str; 3] = ["stuck", "behind", "paused"];
+/// Most filters of a consumer for which its stream is searched, one by one.
+const MAX_FILTERS: usize = 16;
 
 /// `GET /consumers`
 pub async fn list(call: Call) -> Outcome {
@@ -123,7 +125,19 @@ async fn read(call: &Call, [account, stream, name]: [&str; 3]) -> Result<Value, 
     if let Some((row, c, pace)) = found {
         let unacked = call.plane.control.unacked(account, stream, name).await;
         document = Row(row, &c, pace).describe();
-        document["diagnosis"] = diagnose(&c, pace, &unacked, misses_all(call, row, &c).await);
+        let is_unused = c.pending == 0 && c.delivered == 0 && row.facts.messages > 0;
+        let misses_all = is_unused
+            && !c.filters.is_empty()
+            && first_match(call, &row.facts, &c, 1).await == Some(None);
+        document["diagnosis"] = diagnose(&c, pace, &unacked, misses_all);
+        let next = info["delivered"]["stream_seq"].as_u64().unwrap_or_default().saturating_add(1);
+        let oldest = match unacked.first() {
+            None if c.pending > 0 => first_match(call, &row.facts, &c, next).await.flatten(),
+            first => first.map(|m| m.stored_at),
+        };
+        document["oldest_at"] = time::written(oldest.unwrap_or_default());
+        let shown = |m: &Unacked| json!({ "seq": m.seq, "deliveries": m.deliveries, "stored_at": time::written(m.stored_at) });
+        document["unacked"] = unacked.iter().map(shown).collect();
     }
     document["created_at"] = info["created"].clone();
     document["config"] = info["config"].clone();
@@ -132,20 +146,24 @@ async fn read(call: &Call, [account, stream, name]: [&str; 3]) -> Result<Value, 
     Ok(document)
 }
 
-/// Whether a consumer has never had work because its filters match none of the stored messages.
-async fn misses_all(call: &Call, stream: &StreamRow, c: &ConsumerFacts) -> bool {
-    let s = &stream.facts;
-    if c.filters.is_empty() || c.pending > 0 || c.delivered > 0 || s.messages == 0 {
-        return false;
+/// When the first message from `seq` on was stored that a consumer's filters match, ns. The outer
+/// `None`: that is not known.
+async fn first_match(
+    call: &Call,
+    s: &StreamFacts,
+    c: &ConsumerFacts,
+    seq: u64,
+) -> Option<Option<i64>> {
+    if c.filters.len() > MAX_FILTERS {
+        return None;
     }
-    for subject in c.filters.clone() {
-        let reading = Reading { subject, most: 1, ..Reading::default() };
-        let page = call.plane.control.read(&s.account, &s.name, reading).await;
-        if !page.is_ok_and(|page| page.messages.is_empty() && page.next.is_none()) {
-            return false;
-        }
+    let mut times = Vec::new();
+    for subject in if c.filters.is_empty() { vec![String::new()] } else { c.filters.clone() } {
+        let reading = Reading { subject, from: Some(seq), most: 1, ..Reading::default() };
+        let page = call.plane.control.read(&s.account, &s.name, reading).await.ok()?;
+        times.extend(page.messages.first().map(|m| m.at));
     }
-    true
+    Some(times.into_iter().min())
 }
 
 /// A consumer of the last look at all with its numbers of this moment.

@@ -172,6 +172,7 @@ fn checks(c: &ConsumerFacts, first: Option<&Unacked>, is_full: bool, poison: boo
     let workers = match c.push {
         true if c.bound => "somebody listens".to_owned(),
         true => "nobody listens".to_owned(),
+        false if c.waiting == 1 => "1 request open".to_owned(),
         false => format!("{} requests open", c.waiting),
     };
     let again = match c.redelivered {
@@ -181,7 +182,7 @@ fn checks(c: &ConsumerFacts, first: Option<&Unacked>, is_full: bool, poison: boo
     let served = c.pending == 0 || !nobody_asks(c);
     let nobody = if c.push { "Nobody listens for messages" } else { "Nobody asks for messages" };
     let held = ["No message holds the others", "One message holds the others"];
-    let room = ["Room for more deliveries", "The limit of unacknowledged messages is reached"];
+    let room = ["Room for more deliveries", "No room for more deliveries"];
     let pause = c.paused_for.map_or_else(String::new, long);
     vec![
         check("first", !poison, held, delivered),

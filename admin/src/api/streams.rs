@@ -5,7 +5,7 @@ use super::jetstream::{Goal, Review, ask, confirmed, differences, etag, goal, sa
 use super::list::List;
 use super::{Call, Outcome, done, json};
 use crate::audit::Entry;
-use crate::control::REPLICAS_KEY;
+use crate::control::{REPLICAS_KEY, Reading};
 use crate::history::short;
 use crate::http::{Response, header};
 use crate::problem::Problem;
@@ -260,6 +260,7 @@ pub async fn put(call: Call) -> Outcome {
             Ok(new) => Review {
                 changes: said(differences(&old, &new, &takes_away), goal, &config),
                 warnings: advice(&call, &new),
+                impact: beyond_limits(&call, &before.unwrap_or_default()["state"], &new).await,
                 result: new,
                 ..Review::default()
             },
@@ -281,6 +282,28 @@ pub async fn put(call: Call) -> Outcome {
         changes: said(differences(&old, &made["config"], &takes_away), goal, &config),
     });
     Ok(tagged(status, &read(&call, account, name).await?))
+}
+
+/// What the limits of messages, size and age in `config` take from the stream of the path, which
+/// has this `state`. An estimate: it takes messages to be of one size and without gaps.
+async fn beyond_limits(call: &Call, state: &Value, config: &Value) -> [u64; 4] {
+    let [messages, bytes] =
+        ["messages", "bytes"].map(|key| state[key].as_u64().unwrap_or_default());
+    let Some(size) = bytes.checked_div(messages) else { return [0; 4] };
+    let over = |n: u64, key: &str| {
+        config[key].as_u64().filter(|max| *max > 0).map_or(0, |max| n.saturating_sub(max))
+    };
+    let mut gone = over(messages, "max_msgs").max(over(bytes, "max_bytes").div_ceil(size.max(1)));
+    if let Some(age) = config["max_age"].as_i64().filter(|age| *age > 0) {
+        let since = (time::now() - age).max(0);
+        let reading = Reading { from_at: Some(since), most: 1, ..Reading::default() };
+        if let Ok(page) = call.plane.control.read(&call.params[0], &call.params[1], reading).await {
+            let kept = page.messages.first().filter(|m| m.at >= since);
+            gone = gone.max(kept.map_or(messages, |m| m.seq.saturating_sub(page.first_seq)));
+        }
+    }
+    let gone = gone.min(messages);
+    [gone, gone * size, 0, 0]
 }
 
 /// In a managed cluster a file stream that names no number of replicas has the cluster's, also

@@ -139,7 +139,13 @@ async fn a_stream_is_made_changed_and_deleted() {
     let tag = format!("If-Match: \"{}\"\r\n", made.body["etag"].as_str().unwrap());
     let diff = operator.send("PUT", &format!("{path}?dry_run=true"), &tag, &config).body;
     let change = json!([{ "path": "max_msgs", "from": 100, "to": 10, "effect": "destructive" }]);
-    assert_eq!(diff["changes"], change);
+    assert_eq!((&diff["changes"], &diff["impact"]["messages"]), (&change, &json!(20)));
+    let lost = |key: &str, limit: u64| {
+        let config = json!({ "subjects": ["orders.>"], key: limit });
+        operator.send("PUT", &format!("{path}?dry_run=true"), &tag, &config).body["impact"]["messages"].take()
+    };
+    assert_eq!([lost("max_age", HOUR), lost("max_bytes", 1)], [0, 30]);
+    until("all are too old", || async { (lost("max_age", 100_000_000) == 30).then_some(()) }).await;
     assert_eq!(operator.send("PUT", path, &tag, &config).status, 200);
     assert_eq!(operator.send("PUT", path, &tag, &config).problem(), "etag-mismatch");
     assert_eq!(operator.get("/streams?sort=-messages")["items"][0]["messages"], 10);
@@ -172,8 +178,11 @@ async fn one_message_holds_a_consumer_until_it_is_skipped() {
         let next = json!({ "subject": "$JS.API.CONSUMER.MSG.NEXT.J.c", "timeout_ms": 30_000 });
         operator.post("/accounts/$G/request", next).body["answer"]["text"].clone()
     };
+    let stored_at = operator.get(&format!("{path}/messages/1"))["stored_at"].take();
+    assert_eq!(operator.get(&consumer)["oldest_at"], stored_at);
     assert_eq!(pull(), "poison");
     let found = operator.get(&consumer);
+    assert_eq!([&found["oldest_at"], &found["unacked"][0]["stored_at"]], [&stored_at; 2]);
     assert_eq!(found["diagnosis"]["message"], json!({ "seq": 1, "deliveries": 1 }));
     assert_eq!((&found["ack_pending"], &found["lag"]), (&json!(1), &json!(1)));
     let skip = format!("{consumer}/actions/skip");
