@@ -1,26 +1,19 @@
 //! The console's API (admin/API.md), over HTTP against a real server.
 
-use crate::common::{DEADLINE, connect, publish, until};
+use crate::common::{connect, publish, until};
 use gust_tests::console::Visitor;
 use gust_tests::process::Server;
 use serde_json::{Value, json};
 use std::io::{BufRead, Read};
-use std::net::{SocketAddr, TcpListener};
-use std::time::Instant;
 
 const PASSWORD: &str = "correct horse battery";
 const HOUR: u64 = 3_600_000_000_000;
 
 /// A server with an operator and a viewer.
 fn start() -> (Server, Visitor) {
-    start_with("")
-}
-
-/// The same with more configuration.
-fn start_with(more: &str) -> (Server, Visitor) {
     let user = |name, role| format!("{{ user: {name}, password: \"{PASSWORD}\", role: {role} }}");
     let users = [user("op", "operator"), user("see", "viewer")].join(", ");
-    let config = format!("admin {{ port: -1, users: [{users}] }}\n{more}");
+    let config = format!("admin {{ port: -1, users: [{users}] }}");
     let server = Server::with(&["-js"], Some(&config)).unwrap();
     let operator = log_in(&Visitor::new(&server), "op");
     (server, operator)
@@ -256,10 +249,11 @@ async fn a_pinned_worker_is_let_go() {
     });
     create(&operator, "J/consumers/c", config);
     publish(&client, "J", &[], "job").await;
-    client
-        .request("$JS.API.CONSUMER.MSG.NEXT.J.c", r#"{"batch":1,"group":"g"}"#.into())
-        .await
-        .unwrap();
+    let pull = json!({
+        "subject": "$JS.API.CONSUMER.MSG.NEXT.J.c", "text": r#"{"batch":1,"group":"g"}"#,
+        "timeout_ms": 30_000,
+    });
+    assert_eq!(operator.post("/accounts/$G/request", pull).body["answer"]["text"], "job");
     let is_pinned =
         || operator.get(path)["info"]["priority_groups"][0]["pinned_client_id"].is_string();
     let unpin = |query, group| {
@@ -317,35 +311,6 @@ async fn events_come_as_they_happen() {
         (closed["items"].as_array()?.first()?["reason"] == "Kicked").then_some(())
     })
     .await;
-}
-
-/// One server decides on streams, and all say which.
-#[test]
-fn a_cluster_has_one_leader() {
-    // Both are bound at once, so that they differ.
-    let ports = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    let ports = ports.map(|port| port.local_addr().unwrap());
-    let routes = ports.map(|port| format!("nats://{port}")).join(", ");
-    let cluster = |port: SocketAddr| {
-        let name = port.port();
-        format!(
-            "server_name: n{name}, cluster {{ name: C, listen: \"{port}\", routes: [{routes}] }}"
-        )
-    };
-    let all = ports.map(|port| start_with(&cluster(port)));
-    let leaders = |visitor: &Visitor| -> Vec<Value> {
-        let nodes = visitor.get("/nodes")["items"].as_array().unwrap().clone();
-        nodes.into_iter().filter(|n| n["leader"] == true).map(|n| n["id"].clone()).collect()
-    };
-    let end = Instant::now() + DEADLINE;
-    while leaders(&all[0].1).len() != 1 || leaders(&all[0].1) != leaders(&all[1].1) {
-        assert!(Instant::now() < end, "{:?}", all.each_ref().map(|(_, visitor)| leaders(visitor)));
-    }
-    // What there are not enough servers for stands at the setting.
-    let wanted = json!({ "subjects": ["a"], "num_replicas": 3 });
-    let path = "/accounts/$G/streams/A?dry_run=true";
-    let answer = all[0].1.send("PUT", path, "If-None-Match: *\r\n", &wanted).body;
-    assert_eq!(answer["errors"][0]["pointer"], "/num_replicas", "{answer}");
 }
 
 #[test]

@@ -163,3 +163,26 @@ fn a_wrong_token_lets_nobody_in_and_can_be_put_right() {
     first.server.set_args(&[first.server.args(), &join.map(str::to_owned)].concat());
     assert!(first.server.restart().is_err());
 }
+
+/// One server decides on streams, and all say which.
+#[test]
+fn a_cluster_from_flags_has_one_leader() {
+    let ports = free_ports(2);
+    let config = format!(
+        "admin {{ port: -1, users: [{{ user: op, password: {PASSWORD}, role: operator }}] }}"
+    );
+    let servers = [0, 1].map(|n| {
+        world::server(&[vec!["-js".to_owned()], world::flags(&ports, n)].concat(), &config)
+    });
+    let all = servers.each_ref().map(Visitor::new).map(|nobody| {
+        nobody.post("/session", json!({ "username": "op", "password": PASSWORD })).session(&nobody)
+    });
+    eventually("one leader", || {
+        let [a, b] = all.each_ref().map(|api| each(&api.get("/nodes"), "/leader"));
+        (a == b && (a == [true, false] || a == [false, true])).then_some(()).ok_or(json!([a, b]))
+    });
+    // What there are not enough servers for stands at the setting.
+    let wanted = json!({ "subjects": ["a"], "num_replicas": 3 });
+    let answer = all[0].send("PUT", "/accounts/$G/streams/A?dry_run=true", NEW, &wanted).body;
+    assert_eq!(answer["errors"][0]["pointer"], "/num_replicas", "{answer}");
+}

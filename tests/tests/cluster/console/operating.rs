@@ -88,12 +88,12 @@ fn one_of_three_edits_wins_and_the_audit_outlives_its_nodes() {
     answers.sort_unstable();
     assert_eq!(answers, [200, 412, 412]);
 
-    // The first admin, the token, enabling, the stream, its edit: the first two before n3 was there.
-    let all = nodes[2].until("/audit", |list| list["total"] == 5)["items"].take();
+    // The admin, the token and two join lines before n3 was there; enabling, the stream, its edit.
+    let all = nodes[2].until("/audit", |list| list["total"] == 7)["items"].take();
     let meta = nodes[2].server.store.join("jetstream/meta");
     let read = |file| std::fs::read_to_string(meta.join(file)).unwrap_or_default();
     let kept = || read("audit.ndjson") + &read("audit-copies.ndjson");
-    world::until(kept, || kept().matches('\n').count() == 5);
+    eventually("copies", || (kept().matches('\n').count() == 7).then_some(()).ok_or(json!(kept())));
     nodes.iter_mut().for_each(|node| node.server.kill().unwrap());
     nodes[2].server.launch().unwrap();
     assert_eq!(nodes[2].api().get("/audit")["items"], all);
@@ -104,7 +104,7 @@ fn who_can_write_to_a_store_resets_one_password() {
     let first = Node::set_up(serve("n1", &[], ""));
     let second = first.add("n2");
     first.until("/nodes", |list| each(list, "/state") == ["ok", "ok"]);
-    let (nobody, store) = (first.api().with(""), &second.server.store);
+    let (nobody, store) = (second.api().with(""), &second.server.store);
     let issue = || {
         let mut command = Command::new(&second.server.binary);
         let done = command.args(["admin", "reset-password", "--data"]).arg(store).output().unwrap();
@@ -126,8 +126,12 @@ fn who_can_write_to_a_store_resets_one_password() {
     assert_eq!(reset(&token, "eve", new).problem(), "prerequisite", "it works once");
     assert_eq!([PASSWORD, new].map(|password| log_in(password).status), [401, 200]);
     assert_eq!(before.get("/session")["state"], "login");
-    assert_eq!(first.api().get("/audit")["items"][0]["action"], "reset");
-    assert_eq!(ok(reset(&issue(), "bob", new))["user"]["role"], "admin");
+    assert_eq!(second.api().get("/audit")["items"][0]["action"], "reset");
+    eventually("a new admin, at another node", || {
+        let body = json!({ "token": issue(), "username": "bob", "password": new });
+        let answer = first.api().with("").post("/setup", body).body;
+        (answer["user"]["role"] == "admin").then_some(()).ok_or(answer)
+    });
 
     let (old, file) = (issue(), store.join("jetstream/meta/reset-token"));
     let issued: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
