@@ -75,8 +75,10 @@ impl Known {
     /// An lsn above everything a log can have held whose last file was `number`;
     /// it held something below `lsn`.
     pub(super) fn end_above(&self, number: u64, lsn: Lsn) -> Lsn {
-        let end = self.end().unwrap_or((number + 1) << LSNS_PER_NUMBER_SHIFT);
-        end.max(lsn).max(self.durable()).next_multiple_of(PAGE)
+        let known = lsn.max(self.durable());
+        // Numbers began anew if all files were lost before; lsns did not.
+        let steps = (number + 1).max((known >> LSNS_PER_NUMBER_SHIFT) + 2);
+        self.end().unwrap_or(steps << LSNS_PER_NUMBER_SHIFT).max(known).next_multiple_of(PAGE)
     }
 
     /// The same for a log that ended in the file with this header.

@@ -63,6 +63,7 @@ impl Wal {
             batch: Batch::default(),
             floors: GroupLsns::default(),
             pinned_by: None,
+            reach: None,
         };
         let report = RecoveryReport::default();
         if logs.is_empty() {
@@ -88,7 +89,7 @@ impl Wal {
         known: &Known,
         mut report: RecoveryReport,
     ) -> Result<RecoveryReport, WalError> {
-        let number = known.newest() + 1;
+        let mut number = known.newest() + 1;
         let (from, to) = (known.first_lsn(), known.end_above(number, 0));
         if known.was_used() && to > from {
             let (file, cause) = (self.dir.clone(), GapCause::AllMissing);
@@ -99,9 +100,34 @@ impl Wal {
             (self.next, self.durable, self.stated, self.records_end) = (to, to, to, to);
             self.witness.known_from = known.known_from(&report);
             known.testify(&mut report);
+            if !report.is_known() {
+                self.keep_gap(number, from, to)?;
+                number += 1;
+            }
         }
         self.make_first_file(number)?;
         Ok(report)
+    }
+
+    /// An empty file stands for all that is missing, until the owner has taken note and releases
+    /// it: a crash before that must not leave a log that looks whole.
+    fn keep_gap(&mut self, number: u64, from: Lsn, to: Lsn) -> Result<(), WalError> {
+        let path = log_path(&self.dir, number);
+        let made = self.disk.open(&path, OpenMode::Truncate);
+        let made = made.and_then(|file| self.disk.sync_dir(&self.dir).map(|()| file));
+        let file = made.map_err(WalError::io("making", &path))?;
+        self.segments.push_back(Segment {
+            number,
+            path,
+            file,
+            capacity: 0,
+            first_lsn: from,
+            end_lsn: to,
+            groups: GroupLsns::default(),
+            damaged: true,
+            header: None,
+        });
+        Ok(())
     }
 
     fn make_first_file(&mut self, number: u64) -> Result<(), WalError> {

@@ -30,6 +30,7 @@ impl Wal {
         self.check_fence()?;
         let mut done = 0;
         while self.segments.len() > 1 && !self.front_is_pinned() {
+            self.reach_from_second().map_err(WalError::io("noting the reach of", &self.dir))?;
             self.recycle_front()?;
             done += 1;
         }

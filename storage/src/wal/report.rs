@@ -58,6 +58,15 @@ impl RecoveryReport {
         self.gaps.iter().all(|g| self.is_known_in(g))
     }
 
+    /// The log in `dir` is known to have begun at `first` or before: what it lacks of that is a gap.
+    pub fn miss_start(&mut self, dir: &str, first: Lsn) {
+        let to = self.gaps.first().map_or(Lsn::MAX, |gap| gap.from).min(self.first_lsn);
+        if first < to {
+            let (file, cause) = (dir.to_owned(), GapCause::FileMissing);
+            self.gaps.insert(0, Gap { file, offset: 0, from: first, to, cause });
+        }
+    }
+
     /// Forgets that the end is missing: the owner acknowledged what was not synced, and
     /// a power cut may take that.
     pub fn forgive_end(&mut self) {

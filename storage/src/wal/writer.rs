@@ -2,6 +2,7 @@
 
 use super::batch::{Batch, Place};
 use super::format::{FileHeader, HEAD, PAGE, VERSION, flag, padded};
+use super::reach::Reach;
 use super::segment::{GroupLsns, Segment, Spare, SpareJob, log_path, spare_path};
 use super::witness::{After, Witness};
 use super::{Lsn, WalError, WalOptions, WalRecord};
@@ -51,6 +52,7 @@ pub struct Wal {
     /// A group that held the oldest file when last asked.
     pub(super) pinned_by: Option<u64>,
     pub(super) witness: Witness,
+    pub(super) reach: Option<Reach>,
 }
 
 impl fmt::Debug for Wal {
@@ -107,6 +109,7 @@ impl Wal {
             self.current().sync().map_err(|e| self.fence("syncing", &e))?;
             self.durable = self.next;
             self.witness_progress();
+            self.reach_on();
         }
         Ok(self.durable)
     }
@@ -329,7 +332,9 @@ impl Wal {
             file.sync()
         };
         undo().map_err(|e| self.fence("undoing a write", &e))?;
-        self.durable = self.next;
+        if std::mem::replace(&mut self.durable, self.next) < self.next {
+            self.reach_on();
+        }
         Ok(())
     }
 
