@@ -49,7 +49,7 @@ pub(super) struct Members<'a> {
 impl Members<'_> {
     /// The member that a server is or is to be; `None`: it is none.
     pub fn on(&self, server: u64) -> Option<u64> {
-        member_on([self.wanted, self.there, self.leaving], server)
+        member_on([self.wanted, self.leaving, self.there], server)
     }
 
     fn target(&self) -> &[u64] {
@@ -68,9 +68,10 @@ fn target<'a>(there: &'a [u64], wanted: &'a [u64]) -> &'a [u64] {
     if wanted.is_empty() { there } else { wanted }
 }
 
-/// `all`: those that are wanted, there, and leaving.
+/// `all`: those that are wanted, leaving, and there. Of two on one server the newer one comes
+/// first: it has taken the files of the other, which must never begin again.
 fn member_on(all: [&[u64]; 3], server: u64) -> Option<u64> {
-    let alone = all[1].is_empty() && server == FOUNDER;
+    let alone = all[2].is_empty() && server == FOUNDER;
     let on = all.into_iter().flatten().copied().find(|m| server_of(*m) == server);
     on.or(alone.then_some(FOUNDER))
 }
@@ -78,7 +79,7 @@ fn member_on(all: [&[u64]; 3], server: u64) -> Option<u64> {
 impl AssetRecord {
     /// As [`Asset::is_on`].
     pub fn is_on(&self, replica: u64) -> bool {
-        member_on([&self.wanted, &self.members, &self.leaving], replica).is_some()
+        member_on([&self.wanted, &self.leaving, &self.members], replica).is_some()
     }
 }
 
@@ -95,7 +96,7 @@ impl Asset {
 
     /// The member that a server is or is to be; `None`: it is none.
     pub fn member_on(&self, server: u64) -> Option<u64> {
-        member_on([&self.wanted, &self.members, &self.leaving], server)
+        member_on([&self.wanted, &self.leaving, &self.members], server)
     }
 
     /// The servers that are to have it.
@@ -126,6 +127,7 @@ impl Registry {
     /// The change `index` wants the servers `on` to have a stream instead of those members that
     /// were to have it. Those that have it stay members. Whether anything changes.
     pub(super) fn place(&mut self, index: u64, group: u64, on: &[u64], instead: &[u64]) -> bool {
+        let is_level_1 = self.level() < 2;
         let Some(members) = self.members_mut(group) else { return false };
         if members.target() != instead {
             return false;
@@ -138,7 +140,12 @@ impl Registry {
             // Among others it needs a name of its own.
             *members.there = vec![made(index, home)];
         }
-        let member = |server: &u64| members.on(*server).unwrap_or(made(index, *server));
+        let member = |server: &u64| {
+            // Servers of that level prefer the older of two, and all have to choose alike.
+            let older =
+                member_on([members.wanted, &[], members.there], *server).filter(|_| is_level_1);
+            older.or(members.on(*server)).unwrap_or(made(index, *server))
+        };
         let new = on.iter().map(member).collect();
         self.rearrange(group, |_, _| new)
     }
