@@ -21,6 +21,10 @@ use gust_storage::wal::Lsn;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+/// A copy of up to so many bytes is read once before it is used. Its replica takes no part
+/// meanwhile, and with a large one the leader's log would not follow on it any more.
+const MAX_CHECKED: u64 = 256 << 20;
+
 /// Why files that were copied are not in their place.
 #[derive(Debug)]
 pub struct NotInstalled {
@@ -106,6 +110,62 @@ impl Shown {
 }
 
 impl Stores {
+    /// Writes a copy in [`incoming`] anew if it is damaged and this replica's `own` stream has whole
+    /// all that it cannot read: those may be the last of these messages. `suspect`: a sequence
+    /// that the other server knows to be damaged; 0: none. Returns whether damage is left.
+    pub(crate) fn mend(
+        &self,
+        record: &AssetRecord,
+        config: &StreamConfig,
+        own: &Stream,
+        suspect: u64,
+    ) -> Result<bool, NotInstalled> {
+        let from = incoming(record, config);
+        let has = |seq: &u64| own.store().load(*seq).is_ok_and(|m| m.is_some());
+        // A start removes what is left under this name.
+        let new = format!("{}.gone", store::dir(&record.account, &config.name, record.group));
+        let mend = || -> Result<bool, Box<dyn std::error::Error>> {
+            let mut copy = self.open_copy(record, config, &from)?;
+            if copy.state().bytes <= MAX_CHECKED || suspect > 0 && has(&suspect) {
+                scrub(&mut copy);
+            }
+            let lost = copy.store().unreadable();
+            if lost.is_empty() || !lost.iter().all(has) {
+                return Ok(!lost.is_empty());
+            }
+            remove_tree(&*self.disk, &new)?;
+            let files =
+                FileStore::create(self.disk.clone(), &new, self.options(record.group, config))?;
+            match fill(files, &copy, Some(own)) {
+                // `lost` is only the beginning where it is much.
+                Err(e) if e.is_damage() => return Ok(true),
+                filled => filled?,
+            }
+            store::move_dir(&*self.disk, &new, &from)?;
+            tracing::warn!("JetStream: the copy in {from} was mended with messages of this server");
+            Ok(false)
+        };
+        let mended = mend();
+        discard(&*self.disk, &new);
+        mended.map_err(|e| {
+            discard(&*self.disk, &from);
+            NotInstalled { why: format!("checking the copy in {from}: {e}"), is_gone: false }
+        })
+    }
+
+    fn open_copy(
+        &self,
+        record: &AssetRecord,
+        config: &StreamConfig,
+        dir: &str,
+    ) -> Result<Stream, String> {
+        let opened = self.open_in(record, config, dir)?;
+        if opened.rebuilt || !opened.notes.is_empty() {
+            return Err(format!("{dir} is damaged: {}", opened.notes.join("; ")));
+        }
+        Ok(opened.stream)
+    }
+
     /// Puts files that arrived in [`incoming`] in the place of the stream's own. `covers`: the
     /// log here says nothing of the stream below it; `replica`: what the replica promised.
     pub(crate) fn install(
@@ -148,7 +208,7 @@ impl Stores {
         let (from, options) = (arriving(&dir), self.options(group, stream.config()));
         let write = || -> Result<FileStore, Box<dyn std::error::Error>> {
             remove_tree(&*self.disk, &from)?;
-            fill(FileStore::create(self.disk.clone(), &from, options)?, stream)?;
+            fill(FileStore::create(self.disk.clone(), &from, options)?, stream, None)?;
             store::move_dir(&*self.disk, &from, &dir)?;
             Ok(FileStore::open(self.disk.clone(), &dir, options)?.0)
         };
@@ -169,11 +229,7 @@ impl Stores {
         (covers, now): (Lsn, Nanos),
         replica: &Replica,
     ) -> Result<(), String> {
-        let opened = self.open_in(record, config, dir)?;
-        if opened.rebuilt || !opened.notes.is_empty() {
-            return Err(format!("{dir} is damaged: {}", opened.notes.join("; ")));
-        }
-        let mut stream = opened.stream;
+        let mut stream = self.open_copy(record, config, dir)?;
         let (index, term) = stream.applied();
         let mut app = BytesMut::new();
         stream.checkpoint_app(&mut app);
@@ -186,14 +242,28 @@ impl Stores {
     }
 }
 
-/// Makes all of `stream` durable in a new store.
-fn fill(mut files: FileStore, stream: &Stream) -> Result<(), StoreError> {
+/// Reads all blocks of a stream, which then knows what is unreadable.
+pub(crate) fn scrub(stream: &mut Stream) {
+    let Some(files) = stream.store_mut().as_file() else { return };
+    let mut from = 0;
+    while let Some(job) = files.begin_scrub(from) {
+        from = job.extent().0 + 1;
+        files.finish_scrub(job.run());
+    }
+}
+
+/// Makes all of `stream` durable in a new store. What it cannot read is taken from `other`.
+fn fill(mut files: FileStore, stream: &Stream, other: Option<&Stream>) -> Result<(), StoreError> {
     let (state, mut buf) = (stream.state(), BytesMut::new());
     if state.first_seq > 1 {
         files.set_first(state.first_seq);
     }
     let (all, mut last) = (Filter::default(), state.first_seq.saturating_sub(1));
-    while let Some(m) = stream.store().next(&all, last + 1)? {
+    let elsewhere = |e: StoreError| {
+        let found = other.zip(e.lost_message()).and_then(|(o, seq)| o.store().load(seq).ok()?);
+        found.map(Some).ok_or(e)
+    };
+    while let Some(m) = stream.store().next(&all, last + 1).or_else(elsewhere)? {
         put_message(&mut buf, &m.view());
         files.append(&m.view(), &buf)?;
         buf.clear();

@@ -170,6 +170,11 @@ impl<A: Account> Member<A> {
                 difference = Some(theirs.1 ^ digest);
             }
         }
+        let is_news = is_damaged && !audit.of(member).is_some_and(|r| r.is_damaged);
+        if is_news && self.group.members().learners.contains(&member) {
+            // It has just copied from here: the damage may be younger than the last scrub.
+            audit.scrub.ended = None;
+        }
         audit.reports.retain(|r| r.member != member);
         let is_full = b.get_u8() != 0;
         audit.reports.push(Report { member, is_scrubbed, is_damaged, is_full, difference });
@@ -204,14 +209,16 @@ impl<A: Account> Member<A> {
         all.filter(|r| !r.is_damaged && self.group.can_succeed(r.member))
     }
 
-    /// Whether this leader is damaged, and a voter whose server is not among those of `target` may
+    /// Whether this leader is or may be damaged, and a voter whose server is not among those of `target` may
     /// have whole what cannot be read here.
     pub(super) fn would_drop_whole(&self, target: &[u64]) -> bool {
         let Some(peers) = &self.peers else { return false };
         let stays = |id: u64| target.iter().any(|m| server_of(*m) == server_of(id));
         let is_damaged =
             |id| id == self.group.node() || peers.audit.of(id).is_some_and(|r| r.is_damaged);
-        !self.stream.store().unreadable().is_empty()
+        let is_suspect = peers.audit.scrub.ended.is_none()
+            && self.group.members().learners.iter().any(|id| is_damaged(*id));
+        (is_suspect || !self.stream.store().unreadable().is_empty())
             && self.group.members().voters.iter().any(|id| !stays(*id) && !is_damaged(*id))
     }
 

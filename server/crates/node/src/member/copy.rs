@@ -7,7 +7,7 @@
 
 use super::Member;
 use crate::assets::AssetRecord;
-use crate::copied::{NotInstalled, Shown, discard, incoming};
+use crate::copied::{NotInstalled, Shown, discard, incoming, scrub};
 use crate::io::{Account, Io, Output};
 use crate::meta::replica_of;
 use crate::mistake::{Mistake, makes};
@@ -164,11 +164,13 @@ impl<A: Account> Member<A> {
         let Some(peers) = &mut self.peers else { return };
         let Some(given) = peers.copies.given.as_mut().filter(|g| g.parts.is_none()) else { return };
         (given.parts, given.silent) = (Some(parts.into()), 0);
+        // Who copies looks whether it has whole what is damaged here.
+        let suspect = self.stream.store().unreadable().first().copied().unwrap_or(0);
         self.group.offer(Offer {
             index: given.index,
             term: given.term,
             members: given.members.clone(),
-            data: given.number.to_le_bytes().to_vec().into(),
+            data: [given.number, suspect].map(u64::to_le_bytes).concat().into(),
         });
     }
 
@@ -236,8 +238,17 @@ impl<A: Account> Member<A> {
         let replica = replica_of(self.group.node(), &self.group, Some(&offer));
         let from = self.group.leader().unwrap_or(0);
         let group = self.group.id();
-        self.leave_for(Box::new(move |_, now| {
-            let installed = stores.install(&record, &config, (covers, now), &replica);
+        let suspect = offer.data.get(8..).and_then(|rest| rest.first_chunk());
+        let suspect = suspect.copied().map_or(0, u64::from_le_bytes);
+        self.leave_for(Box::new(move |member, now| {
+            let installed =
+                stores.mend(&record, &config, &member.stream, suspect).and_then(|is_damaged| {
+                    let mut stream = stores.install(&record, &config, (covers, now), &replica)?;
+                    if is_damaged {
+                        scrub(&mut stream);
+                    }
+                    Ok(stream)
+                });
             Box::new(move |member, io| match installed {
                 Ok(stream) => {
                     member.go_on_with(stream);
@@ -246,6 +257,10 @@ impl<A: Account> Member<A> {
                     if let Some(peers) = &mut member.peers {
                         peers.copies.run = 0;
                         (peers.audit.scrub, peers.audit.mark) = <_>::default();
+                    }
+                    if from > 0 && !member.stream.store().unreadable().is_empty() {
+                        // Before the leader gives up a whole replica for this one.
+                        member.report(io, from);
                     }
                     match member.group.resume(&offer) {
                         Ok(()) => io.out.push(Output::Copied { group, from }),
