@@ -276,6 +276,15 @@ impl Group {
         self.node.report_snapshot(member, status);
     }
 
+    /// `member` lacks entries that it has confirmed to this leader, which asks anew what it has.
+    pub fn report_lacking(&mut self, member: u64) {
+        let is_follower = self.is_leader() && member != self.node();
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(member).filter(|_| is_follower) {
+            progress.become_probe();
+            progress.matched = 0;
+        }
+    }
+
     /// Messages to `member` were dropped: what they held is sent again.
     pub fn report_unreachable(&mut self, member: u64) {
         self.node.report_unreachable(member);

@@ -119,6 +119,10 @@ pub fn orphan(
     account: &str,
     group: u64,
 ) -> Result<Orphan, String> {
+    // Opening would make a new store of what is left.
+    if disk.list(dir).is_ok_and(|files| !files.iter().any(|f| FileStore::is_own(&f.name))) {
+        return Err("it has no checkpoint".to_owned());
+    }
     let options = FileOptions { owner: group, ..FileOptions::default() };
     let opened = FileStore::open(disk.clone(), dir, options);
     let (store, recovered, report) = opened.map_err(|e| e.to_string())?;

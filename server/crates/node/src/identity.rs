@@ -26,6 +26,8 @@ const MAX_NAME: usize = 255;
 mod flag {
     pub(super) const CLOSED: u16 = 1;
     pub(super) const LOG_USED: u16 = 2;
+    pub(super) const WAS_LOST: u16 = 4;
+    pub(super) const HAS_LOSSES: u16 = 8;
 }
 
 /// See the module documentation.
@@ -37,6 +39,10 @@ pub struct Identity {
     pub boots: u64,
     /// There must be a log.
     pub log_used: bool,
+    /// This was made anew for a store in use, which may be in a cluster without its promise.
+    pub(crate) was_lost: bool,
+    /// The last start left a list of losses, which must still be there.
+    pub(crate) has_losses: bool,
     /// Everything was on disk when it ended.
     closed: bool,
     /// The run of the machine in which it was started last; zeros: unknown.
@@ -81,6 +87,7 @@ impl Identity {
             // Above all that it can have been: nobody starts once a second for ever.
             boots: if log_used { (now / 1_000_000_000).max(0) as u64 } else { 0 },
             log_used,
+            was_lost: log_used,
             ..Self::default()
         };
         made.keep(disk)?;
@@ -172,7 +179,12 @@ impl Identity {
     }
 
     fn encode(&self) -> BytesMut {
-        let flags = [(self.closed, flag::CLOSED), (self.log_used, flag::LOG_USED)];
+        let flags = [
+            (self.closed, flag::CLOSED),
+            (self.log_used, flag::LOG_USED),
+            (self.was_lost, flag::WAS_LOST),
+            (self.has_losses, flag::HAS_LOSSES),
+        ];
         let flags = flags.iter().filter(|(on, _)| *on).map(|(_, flag)| flag).sum();
         let mut page = BytesMut::with_capacity(PAGE);
         record::put_frame(&mut page, KIND, 0, |b| {
@@ -207,7 +219,19 @@ fn decode(page: &[u8]) -> Option<Result<Identity, String>> {
     let promise = take_promise(&mut body, cluster != [0; 16])?;
     let name = body.get(1..).unwrap_or_default().to_vec();
     let (closed, log_used) = (flags & flag::CLOSED != 0, flags & flag::LOG_USED != 0);
-    Some(Ok(Identity { node, boots, log_used, closed, machine, name, writes, promise }))
+    let (was_lost, has_losses) = (flags & flag::WAS_LOST != 0, flags & flag::HAS_LOSSES != 0);
+    Some(Ok(Identity {
+        node,
+        boots,
+        log_used,
+        was_lost,
+        has_losses,
+        closed,
+        machine,
+        name,
+        writes,
+        promise,
+    }))
 }
 
 fn put_promise(out: &mut BytesMut, promise: &Promise) {

@@ -37,7 +37,6 @@ pub mod meta;
 pub mod mistake;
 pub mod place;
 pub mod placement;
-mod reach;
 pub mod recovery;
 #[cfg(test)]
 mod recovery_test;

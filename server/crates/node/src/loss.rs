@@ -16,10 +16,11 @@ use crate::member::{Held, Member};
 use crate::mistake::{Mistake, makes};
 use bytes::{BufMut, Bytes, BytesMut};
 use gust_jetstream::effect::Nanos;
-use gust_storage::disk::Disk;
+use gust_raft::Restored;
+use gust_storage::disk::{Disk, is_full};
 use gust_storage::encryption::whole;
 use gust_storage::record::{self, FRAME_HEADER, MESSAGE_OVERHEAD};
-use gust_storage::wal::{Lsn, RecoveryReport};
+use gust_storage::wal::{Lsn, RecoveryReport, Wal};
 use serde::{Deserialize, Serialize};
 use std::io;
 
@@ -130,13 +131,15 @@ pub struct Trail {
     whole: Lsn,
     /// Entries that a later one shows to be missing, first and last index.
     missing: Option<(u64, u64)>,
+    /// From where its term and vote are known, to the last entry that shows an election since.
+    election: (Lsn, Lsn),
 }
 
 impl Trail {
     /// Of a stream whose checkpoint, or an earlier loss, speaks for the log below
     /// `lsn`.
     pub fn new(lsn: Lsn) -> Self {
-        Self { whole: lsn, missing: None }
+        Self { whole: lsn, missing: None, election: (lsn, 0) }
     }
 
     /// All its records below `lsn` are known.
@@ -151,6 +154,24 @@ impl Trail {
             self.missing = Some((first, index - 1));
         }
         self.whole = self.whole.max(lsn);
+    }
+
+    /// Term and vote of its replica were found at `lsn`.
+    pub(crate) fn vote(&mut self, lsn: Lsn) {
+        self.election.0 = self.election.0.max(lsn);
+    }
+
+    /// An entry of `term` was found at `lsn`. `applied_term`: of the one before the tail.
+    pub(crate) fn term(&mut self, before: &Restored, applied_term: u64, term: u64, lsn: Lsn) {
+        if term != before.term || term != before.tail.last().map_or(applied_term, |e| e.term) {
+            self.election.1 = lsn;
+        }
+    }
+
+    /// Whether a gap can have held a vote, which entries that follow each other do not rule out.
+    pub(crate) fn may_lack_vote(&self, report: &RecoveryReport) -> bool {
+        let (from, to) = self.election;
+        report.gaps.iter().any(|gap| gap.from.max(from) < gap.to.min(to))
     }
 
     /// What the stream lacks, if anything, and how many more sequences it can have
@@ -244,23 +265,40 @@ impl<'a> Replayed<'a> {
     }
 }
 
-/// As [`judge`]; open losses are logged. Whether the result is durable.
-pub fn review<'a>(
-    disk: &dyn Disk,
-    earlier: &[Loss],
-    report: &RecoveryReport,
-    streams: impl Iterator<Item = Replayed<'a>>,
-    now: i64,
-) -> (Vec<Loss>, bool) {
-    let losses = judge(earlier, report, streams, now);
-    let written = if losses == earlier { Ok(()) } else { write(disk, &losses) };
-    if let Err(e) = &written {
-        tracing::error!("JetStream: taking note of lost messages: {e}; the next start tries again");
-    }
+/// Makes the `losses` that a start has found durable, and logs the open ones. Nothing may be
+/// served after an error: the next checkpoint would hide the gap that shows them.
+pub(crate) fn keep(wal: &mut Wal, earlier: &[Loss], losses: &[Loss]) -> Result<(), String> {
     for loss in losses.iter().filter(|l| !l.accepted) {
         tracing::error!("JetStream {}", loss.text());
     }
-    (losses, written.is_ok())
+    let disk = wal.disk().clone();
+    // A damaged twin is written anew while the other one is whole.
+    let is_kept = |path| match read_one(&*disk, path) {
+        Ok(kept) => kept == losses,
+        Err(e) => e.kind() == io::ErrorKind::NotFound && losses.is_empty(),
+    };
+    if FILES.into_iter().all(is_kept) {
+        return Ok(());
+    }
+    while let Err(e) = write(&*disk, losses) {
+        if losses.iter().all(|loss| earlier.contains(loss)) {
+            tracing::warn!("JetStream: writing {} anew: {e}", FILES[0]);
+            break;
+        }
+        if !(is_full(&e) && wal.give_way()) {
+            return Err(format!(
+                "the store is damaged, and what that has cost cannot be noted in {}: {e}. Make room \
+                 on the disk or repair it, and start again",
+                FILES[0]
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a list of losses can be read, also an empty one.
+pub(crate) fn is_there(disk: &dyn Disk) -> bool {
+    FILES.iter().any(|path| read_one(disk, path).is_ok())
 }
 
 /// The losses from now on: what this start found, and what earlier ones did as long

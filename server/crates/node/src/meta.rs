@@ -21,7 +21,7 @@ use crate::store::{self, Stores};
 use crate::unused::Unused;
 use bytes::Bytes;
 use gust_jetstream::registry::{FOUNDER, Logged, Registry};
-use gust_raft::eraftpb::{Message, MessageType};
+use gust_raft::eraftpb::MessageType;
 use gust_raft::{
     Committed, EntryKind, Group, Offer, ProposeError, RestoreError, Restored, Settings, Ticket,
 };
@@ -92,6 +92,8 @@ pub struct Meta {
     pub(crate) logged: BTreeSet<u64>,
     /// See [`Servers::zones`](crate::Servers::zones).
     pub(crate) zones: BTreeMap<u64, String>,
+    /// Its replica at the start. A store that has lost its identity is given another one.
+    former: u64,
     /// The log failed: nothing more is written.
     lost: bool,
 }
@@ -144,6 +146,7 @@ impl Meta {
             absent: BTreeMap::new(),
             logged: BTreeSet::new(),
             zones: BTreeMap::new(),
+            former: replica,
             lost: false,
         })
     }
@@ -230,15 +233,6 @@ impl Meta {
         }
         if again || is_half_done {
             self.grow();
-        }
-    }
-
-    /// Another server's replica says something.
-    pub(crate) fn step(&mut self, message: Message) {
-        if let Some(group) = &mut self.group
-            && let Err(e) = group.step(message)
-        {
-            tracing::debug!("JetStream: the registry of streams: {e}");
         }
     }
 

@@ -16,7 +16,6 @@ use crate::meta::Meta;
 use crate::mistake::{Mistake, makes};
 use crate::place::Place;
 use crate::placement::Placement;
-use crate::reach;
 use crate::store::{self, Stores};
 use crate::unused::Unused;
 use council::Council;
@@ -24,7 +23,7 @@ use gust_jetstream::effect::{Nanos, Nobody};
 use gust_jetstream::registry::FOUNDER;
 use gust_jetstream::stream::{Cx, Facts, Stream};
 use gust_raft::{Committed, EntryKind, Restored};
-use gust_storage::wal::{Lsn, RecoveryReport, Wal, WalOptions, WalRecord};
+use gust_storage::wal::{Lsn, RecoveryReport, Wal, WalOptions, WalRecord, reach_of};
 use rebuilt::Rejoin;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,6 +38,8 @@ pub(crate) use serve::tell_unserved;
 
 /// The log below the store directory; where it is, a store is ours.
 pub const LOG: &str = "wal/0";
+/// Where it notes how far it reaches.
+const REACH: &str = "meta/log-reached";
 
 /// Why a stream that was written to cannot be opened.
 const MISSING: &str = "its files are missing; put them back and start again, or delete the stream";
@@ -124,21 +125,21 @@ pub fn open<A: Account>(
     let mut identity = Identity::open(&*disk, node, now)?;
     let mut r = Recovering::new(stores.clone(), adopt::registry(&disk), now);
     let machine = wal.boot;
+    let (first, end) = reach_of(&*disk, REACH).unzip();
     // Where no stream knows of a log, the node does.
-    let reached = r.reached().max(identity.log_used.then_some(0));
+    let reached = r.reached().max(end).max(identity.log_used.then_some(0));
     let wal = WalOptions { node: identity.node, reached, ..wal };
     let mut replay = |record, lsn| r.replay(record, lsn, host);
     let kept = kept::replay(&disk, seed, &mut replay);
     let (mut wal, mut report) =
         Wal::open(disk.clone(), LOG, wal, seed, &mut replay).map_err(|e| e.to_string())?;
     r.note(kept);
+    report.miss_start(LOG, first.unwrap_or(Lsn::MAX));
     tell(&report);
-    if let Err(e) = reach::write(&*disk, wal.durable_lsn()) {
-        tracing::debug!("JetStream: noting how far the log reaches: {e}");
-    }
     if lax {
+        let gaps = report.gaps.len();
         report.forgive_end();
-        r.is_doubtful = lost_power(&identity, machine);
+        r.is_doubtful = lost_power(&identity, machine) || report.gaps.len() < gaps;
     }
     let named: Vec<u64> = r.streams.values().filter_map(|found| found.id).collect();
     named.into_iter().for_each(|id| r.prove_made(id));
@@ -147,11 +148,12 @@ pub fn open<A: Account>(
     if clustered {
         r.miss_registry(&identity, &report);
     }
-    let noted = r.review(&report, lax);
-    if noted {
-        // From here on only those need the damaged files who have records in them.
-        wal.release_damaged();
-    }
+    let earlier = r.review(&report, lax);
+    loss::keep(&mut wal, &earlier, &r.losses)?;
+    identity.has_losses = !r.losses.is_empty();
+    // From here on only those need the damaged files who have records in them.
+    wal.release_damaged();
+    wal.note_reach(REACH, clustered);
     // After a gap a group may be unknown because its creation was lost.
     let gone = r.gone(report.gaps.is_empty());
     if !makes(Mistake::LogPinned) {
@@ -174,7 +176,7 @@ pub fn open<A: Account>(
     let mut meta = meta.map_err(|e| format!("the registry of streams: {e}"))?;
     meta.logged = logged;
     let is_accepted = losses.iter().any(|l| l.group == META_GROUP && l.accepted);
-    if (found && noted) || is_accepted {
+    if found || is_accepted {
         // Found once more they would be a loss once more.
         let floor = meta.save().map_err(|e| format!("the registry of streams: {e}"))?;
         wal.set_floor(META_GROUP, floor.unwrap_or(0));
@@ -240,6 +242,8 @@ struct Recovering {
     losses: Vec<Loss>,
     /// What the log shows of the registry, whose snapshot knows it below this.
     changes: (Lsn, Trail),
+    /// The last change that this snapshot has; 0: there is none.
+    saved: u64,
     /// The registry's group.
     council: Council,
     /// Where streams are, once somebody has looked.
@@ -286,6 +290,7 @@ impl Recovering {
         let known = losses.iter().find(|l| l.group == META_GROUP).map_or(0, |l| l.upto);
         let mut r = Self {
             changes: (snapshot.covered, Trail::new(snapshot.covered.max(known))),
+            saved: snapshot.index,
             council: match is_lost {
                 true => Council::lost(server),
                 false => Council::new(snapshot.replica.take()),
@@ -402,7 +407,8 @@ impl Recovering {
 
     /// How far the log reached at least; `None`: there was none.
     fn reached(&self) -> Option<Lsn> {
-        let known = [reach::read(&*self.stores.disk), Some(self.changes.0).filter(|lsn| *lsn > 0)];
+        let known =
+            [self.losses.iter().map(|l| l.upto).max(), Some(self.changes.0).filter(|lsn| *lsn > 0)];
         self.streams.values().map(|f| f.covered).chain(known.into_iter().flatten()).max()
     }
 
@@ -425,8 +431,8 @@ impl Recovering {
         }
     }
 
-    /// Finds out what is lost, and whether that is noted durably.
-    fn review(&mut self, report: &RecoveryReport, lax: bool) -> bool {
+    /// Finds out what is lost, and returns what was known before.
+    fn review(&mut self, report: &RecoveryReport, lax: bool) -> Vec<Loss> {
         let streams = self.streams.iter().map(|(group, f)| loss::Replayed {
             account: &f.stream.identity().account,
             name: f.stream.name(),
@@ -454,10 +460,9 @@ impl Recovering {
         };
         let registry = loss::Replayed::registry(self.changes.0, changes);
         let streams = streams.chain([loss::Replayed { beside: self.council.lacks(), ..registry }]);
-        let disk = &*self.stores.disk;
-        let (losses, noted) = loss::review(disk, &self.losses, report, streams, self.now);
-        self.losses = losses;
-        noted
+        let mut losses = loss::judge(&self.losses, report, streams, self.now);
+        losses.extend(self.losses_without_files(report));
+        std::mem::replace(&mut self.losses, losses)
     }
 
     fn replay<A>(&mut self, record: WalRecord, lsn: Lsn, host: &mut dyn Host<A>) {

@@ -85,7 +85,7 @@ impl<A: Account> Engine<A> {
             self.see(io, Arc::new(servers));
         }
         if group == META_GROUP {
-            return self.with_meta(|meta| meta.step(message));
+            return self.with_meta(|meta| meta.step(io, message));
         }
         if self.streams.contains_key(&group) {
             self.give(io, group, Waiting::Raft(message));

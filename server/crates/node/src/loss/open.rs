@@ -2,7 +2,7 @@
 //! for them.
 
 use super::{Loss, write};
-use crate::assets::{Assets, META_GROUP};
+use crate::assets::{Asset, Assets, META_GROUP};
 use gust_jetstream::registry::made_at;
 use gust_storage::disk::Disk;
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ impl Losses {
     /// Accepts those of `groups` and returns them. Waits for the disk; after an error nothing is
     /// accepted.
     pub fn accept(&self, disk: &dyn Disk, groups: &[u64]) -> io::Result<Vec<Loss>> {
-        self.change(disk, |l| groups.contains(&l.group), |_| false)
+        self.change(disk, |l| groups.contains(&l.group), |_| false, Vec::new())
     }
 
     /// Forgets the losses of deleted streams, of replaced replicas and of a registry that is whole
@@ -50,11 +50,31 @@ impl Losses {
             }
             None => true,
         };
-        let done = self.change(disk, |l| self.was_forgetful && l.is_unrecorded, is_over);
+        let done = self.change(
+            disk,
+            |l| self.was_forgetful && l.is_unrecorded,
+            is_over,
+            self.forgotten(assets),
+        );
         done.unwrap_or_else(|e| {
             tracing::debug!("JetStream: taking note of losses that are made up for: {e}");
             Vec::new()
         })
+    }
+
+    /// The loss of the registry is also one of the replicas that were set aside when it came back.
+    /// For them it lasts until they are replaced, whatever files a later start finds.
+    fn forgotten(&self, assets: &Assets) -> Vec<Loss> {
+        let all = self.all.lock().clone();
+        let cause = all.iter().find(|l| l.group == META_GROUP && self.was_forgetful);
+        let Some(cause) = cause else { return Vec::new() };
+        let loss = |asset: &Asset| {
+            let (group, replica) = (asset.group, asset.member_on(assets.replica())?);
+            let (account, stream) = (asset.account.to_string(), asset.config.name.clone());
+            let is_new = !all.iter().any(|l| (l.group, l.replica) == (group, replica));
+            is_new.then(|| Loss { account, stream, group, replica, ..cause.clone() })
+        };
+        assets.read(|r| r.unserved().filter_map(|u| loss(r.get(u.record.group)?)).collect())
     }
 
     fn change(
@@ -62,9 +82,11 @@ impl Losses {
         disk: &dyn Disk,
         accepts: impl Fn(&Loss) -> bool,
         is_over: impl Fn(&Loss) -> bool,
+        new: Vec<Loss>,
     ) -> io::Result<Vec<Loss>> {
         let before = self.all.lock().clone();
-        let mut all: Vec<Loss> = before.iter().filter(|l| !is_over(l)).cloned().collect();
+        let mut all: Vec<Loss> =
+            before.iter().filter(|l| !is_over(l)).cloned().chain(new).collect();
         let mut accepted = Vec::new();
         for loss in all.iter_mut().filter(|l| !l.accepted && accepts(l)) {
             loss.accepted = true;

@@ -135,6 +135,11 @@ impl<A: Account> Member<A> {
         match done {
             JobDone::Checkpoint(result, lsn) => match self.checkpointed(io, result, lsn) {
                 Some(lsn) => {
+                    // The log lets go of what shows that this replica had files, so that cannot wait
+                    // for one that is away. A quorum has some, or nothing would be applied.
+                    if self.is_shared() && self.stream.applied().0 > 0 {
+                        io.out.push(Output::Founded(self.group.id()));
+                    }
                     io.out.push(Output::Floor { group: self.group.id(), lsn });
                     true
                 }

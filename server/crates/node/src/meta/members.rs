@@ -1,17 +1,57 @@
 //! Which servers decide on streams.
 
 use super::{Meta, NEAR, VOTERS};
+use crate::assets::META_GROUP;
 use crate::io::{Account, Io, Output};
 use gust_cluster::found::MOST_MEMBERS;
 use gust_jetstream::registry::{AssetChange, Registry, Server};
-use gust_raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState};
+use gust_raft::eraftpb::{
+    ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Message, MessageType,
+};
 use gust_raft::{Finish, Group};
 use std::collections::BTreeMap;
 
 /// Ticks after which a voter that does not follow gives its vote to a server that has none.
 const GONE: u32 = 600;
 
+/// How a follower says that it lacks what it has confirmed. raft never sends this, and servers that
+/// do not know it ignore it.
+const LACKING: MessageType = MessageType::MsgSnapStatus;
+
 impl Meta {
+    /// Another server's replica says something.
+    pub(crate) fn step<A: Account>(&mut self, io: &mut Io<'_, A>, message: Message) {
+        let Some(group) = &mut self.group else { return };
+        let Message { from, to, term, commit, .. } = message;
+        let is_current = to == group.node() && term >= group.term();
+        match message.msg_type() {
+            LACKING if is_current => group.report_lacking(from),
+            // The end of the log was lost without a trace. The leader would never send it again.
+            // Who is made anew hears such words too, which are meant for what it was before.
+            MessageType::MsgHeartbeat
+                if is_current && commit > group.last_index() && !self.assets.is_forgetful() =>
+            {
+                tracing::error!(
+                    "JetStream: the registry of streams lacks changes that this server has \
+                     confirmed; it gets them again. Check the disk"
+                );
+                let message = Message {
+                    msg_type: LACKING as i32,
+                    to: from,
+                    from: to,
+                    term,
+                    ..<_>::default()
+                };
+                io.out.push(Output::Raft { to: from, group: META_GROUP, message });
+            }
+            _ => {
+                if let Err(e) = group.step(message) {
+                    tracing::debug!("JetStream: the registry of streams: {e}");
+                }
+            }
+        }
+    }
+
     /// A server wants to be in the cluster. Who leads gives it a replica and has it recorded
     /// under its name.
     pub(crate) fn admit<A: Account>(&mut self, io: &mut Io<'_, A>, server: Server) {

@@ -13,7 +13,7 @@ use gust_cluster::found::{Cluster, Promise};
 use gust_jetstream::config::{StorageType, StreamConfig};
 use gust_jetstream::effect::Nobody;
 use gust_jetstream::registry::{AssetRecord, FOUNDER};
-use gust_raft::eraftpb::{ConfState, Snapshot as Offered, SnapshotMetadata};
+use gust_raft::eraftpb::{ConfState, Message, Snapshot as Offered, SnapshotMetadata};
 use gust_storage::disk::hostile::HostileDisk;
 use gust_storage::wal::{self, Wal, WalOptions};
 use std::sync::mpsc::{TryRecvError, channel};

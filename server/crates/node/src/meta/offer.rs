@@ -75,6 +75,21 @@ impl Meta {
         }
     }
 
+    /// Ends the replicas that this store had as another server. Their files stay for as long as
+    /// the registry names them.
+    fn end_former<A: Account>(&self, io: &mut Io<'_, A>, old: &Registry) {
+        let (me, former) = (self.assets.replica(), self.former);
+        for asset in old.all().filter(|a| a.is_shared() && a.is_on(former) && !a.is_on(me)) {
+            let group = asset.group;
+            self.assets.decide(|r| match r.get(group).map(|a| a.is_on(former) || a.is_on(me)) {
+                Some(true) => {}
+                Some(false) => r.files_left(asset.record()),
+                None => r.found_deleted(asset.record()),
+            });
+            io.out.push(Output::Give(group, Input::Remove(group, Box::new(|| {}))));
+        }
+    }
+
     /// Takes over a registry that knows more.
     fn replace<A: Account>(&mut self, io: &mut Io<'_, A>, snapshot: Snapshot) {
         let new = Registry::restore(snapshot);
@@ -105,6 +120,7 @@ impl Meta {
         }
         let was_forgetful = self.assets.is_forgetful();
         if was_forgetful {
+            self.end_former(io, &old);
             self.set_forgotten_aside(io, &old);
         }
         for group in std::mem::take(&mut self.logged) {

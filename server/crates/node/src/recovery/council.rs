@@ -117,6 +117,7 @@ impl Recovering {
             WalRecord::Entry { term, index, commit, kind, data, .. } => {
                 let last = self.council.last().max(self.registry.index());
                 self.changes.1.entry(last, index, lsn);
+                self.changes.1.term(&self.council.restored, self.registry.term(), term, lsn);
                 // What was made of the files of replicas stands in the way of their records.
                 self.council.is_lost &= index > 1 || self.council.had_others;
                 let kind = EntryKind::from_u8(kind).unwrap_or(EntryKind::Normal);
@@ -129,6 +130,7 @@ impl Recovering {
             }
             WalRecord::Replica { group, state } => {
                 self.council.replica = state.id;
+                self.changes.1.vote(lsn);
                 if self.council.changed.is_some_and(|at| at <= state.commit) {
                     self.council.changed = None;
                 }
@@ -151,36 +153,56 @@ impl Recovering {
     /// A server with routes whose registry is lost must not take itself for one that was always
     /// alone: it would found a second cluster, or vote without what it has promised.
     pub(super) fn miss_registry(&mut self, identity: &Identity, report: &RecoveryReport) {
-        let was_used = !self.logged.is_empty() || !self.streams.is_empty();
+        let has_promise = identity.promise.cluster().is_some();
+        let may_be_in = has_promise || identity.was_lost;
+        let was_used = !self.logged.is_empty()
+            || !self.streams.is_empty()
+            || may_be_in && report.first_lsn > 0;
+        let is_past_lost = self.is_past_lost(identity, report);
         let founded_alone =
             identity.promise.cluster().is_some_and(|c| c.members == [identity.node]);
-        let is_damaged = !report.gaps.is_empty() || self.lacks_changes();
-        let has_promise = identity.promise.cluster().is_some();
-        let is_blank = self.council.replica == 0
-            && (has_promise || self.registry.all().any(|a| a.is_shared()));
+        let is_damaged = !report.gaps.is_empty() || self.lacks_changes() || is_past_lost;
+        let is_blank =
+            self.council.replica == 0 && (may_be_in || self.registry.all().any(|a| a.is_shared()));
         let council = &mut self.council;
         // Checkpoints do not tell what was confirmed after them.
         let is_log_gone = !report.gaps.is_empty() && report.records == 0;
         // Or the log goes on from a snapshot that is not there.
         let (restored, index) = (&council.restored, self.registry.index());
         if !council.was_alone()
-            && (is_log_gone || restored.begins > index || restored.commit > index)
+            && (is_log_gone || is_past_lost || restored.begins > index || restored.commit > index)
         {
             (council.is_lost, council.had_others) = (true, true);
         }
-        council.had_others |= is_damaged && is_blank && !founded_alone;
+        if is_damaged && is_blank && !founded_alone {
+            council.had_others = true;
+            council.is_lost |= is_past_lost;
+        }
         council.had_others |=
             council.is_lost && was_used && !(founded_alone && council.was_alone());
+        if !council.was_alone() && self.changes.1.may_lack_vote(report) {
+            (council.is_lost, council.had_others) = (true, true);
+        }
+        for found in self.streams.values_mut().filter(|f| f.trail.may_lack_vote(report)) {
+            found.doubt = Some("a part of the log that can have held its vote is missing");
+        }
         let why = if is_log_gone {
             "nothing is left of the log"
-        } else if council.lacks().is_some() && !has_promise
-            || loss::read(&*self.stores.disk).is_err()
-        {
+        } else if is_past_lost {
             "what meta/ knew of earlier damage is lost"
         } else {
             return;
         };
         self.streams.values_mut().filter(|f| f.is_named()).for_each(|f| f.doubt = Some(why));
+    }
+
+    /// Whether an earlier start may have found damage of which nothing tells any more. A log that
+    /// is whole from its very beginning shows that there was none.
+    fn is_past_lost(&self, identity: &Identity, report: &RecoveryReport) -> bool {
+        let disk = &*self.stores.disk;
+        let is_log_whole = report.gaps.is_empty() && report.first_lsn == 0;
+        let is_meta_gone = identity.was_lost && self.saved == 0 && !is_log_whole;
+        !loss::is_there(disk) && (identity.has_losses || is_meta_gone || loss::read(disk).is_err())
     }
 
     /// Whether a loss of the registry is noted, and not accepted.

@@ -5,7 +5,7 @@ use super::serve::tell_unserved;
 use super::{AWAY, Found, Recovering, SHARED};
 use crate::assets::{Asset, Registry};
 use crate::kept;
-use crate::loss::FORGOTTEN;
+use crate::loss::{self, FORGOTTEN, Loss, Replayed, Trail};
 use crate::member::settings;
 use crate::mistake::{Mistake, makes};
 use crate::place::Place;
@@ -14,7 +14,7 @@ use gust_jetstream::registry::made_at;
 use gust_jetstream::stream::log::Change;
 use gust_raft::{Committed, EntryKind, Group, LogWrite, RestoreError, Restored};
 use gust_storage::record::frames;
-use gust_storage::wal::{Lsn, Wal, WalRecord};
+use gust_storage::wal::{Lsn, RecoveryReport, Wal, WalRecord};
 use std::collections::BTreeSet;
 
 impl Recovering {
@@ -59,11 +59,13 @@ impl Recovering {
                 let last = found.restored.tail.last().map_or(0, |e| e.index);
                 let last = last.max(found.restored.begins).max(found.last.0);
                 found.trail.entry(last, index, lsn);
+                found.trail.term(&found.restored, found.last.1, term, lsn);
                 let kind = EntryKind::from_u8(kind).unwrap_or(EntryKind::Normal);
                 LogWrite::Entry { group, term, index, commit, kind, data }
             }
             WalRecord::Replica { state, .. } => {
                 found.id = Some(state.id);
+                found.trail.vote(lsn);
                 LogWrite::Replica { group, state }
             }
             WalRecord::Void { term, index, .. } => LogWrite::Snapshot { group, term, index },
@@ -98,21 +100,44 @@ impl Recovering {
         BTreeSet::new()
     }
 
-    /// Sets replicas aside that have promised something, as the log says, and whose files are
+    /// What the log has lost, now or earlier, of replicas whose files are missing or unusable.
+    /// Nothing else would tell them from those that are still to be made.
+    pub(super) fn losses_without_files(&self, report: &RecoveryReport) -> Vec<Loss> {
+        let all =
+            self.registry.all().filter(|a| a.is_shared() && !self.streams.contains_key(&a.group));
+        let loss = |asset: &Asset| {
+            let (group, replica) = (asset.group, asset.member_on(self.council.replica)?);
+            let known = self.losses.iter().find(|l| (l.group, l.replica) == (group, replica));
+            let trail = Trail::new(known.map_or(0, |l| l.upto));
+            let (account, name) = (&*asset.account, &*asset.config.name);
+            let one = Replayed { account, name, group, replica, ..Replayed::registry(0, &trail) };
+            // Without a gap the start of the log was recycled, or the registry lacks it too.
+            match report.gaps.is_empty() {
+                true => known.cloned(),
+                false => loss::judge(&self.losses, report, [one].into_iter(), self.now).pop(),
+            }
+        };
+        all.filter_map(loss).collect()
+    }
+
+    /// Sets replicas aside that may have promised something and whose files are
     /// gone: only another one may begin anew. To be called when all of the log was read.
     fn miss_files(&mut self, server: u64) {
         let (registry, named) = (&self.registry, &self.named);
         let damaged = registry.unserved().map(|u| (u.record.group, u.why.clone()));
         let mut aside: Vec<_> = damaged.filter(|(group, _)| named.contains_key(group)).collect();
-        for group in self.unused.iter().filter(|group| self.logged.contains(group)) {
+        for group in &self.unused {
             let Some(asset) = registry.get(*group) else { continue };
             let Some(me) = asset.member_on(server) else { continue };
             let promised = match named.get(group) {
                 // An older one that was here is of no interest.
                 Some(id) => made_at(*id) >= made_at(me),
-                None => asset.is_shared(),
+                None => asset.is_shared() && self.logged.contains(group),
             };
-            if promised {
+            // The log need not reach back to when it came. The others get along without it.
+            let came_before = !asset.members.contains(&me) && made_at(me) <= self.saved;
+            let has_lost = |l: &Loss| (l.group, l.replica) == (*group, me) && !l.accepted;
+            if promised || asset.is_shared() && came_before || self.losses.iter().any(has_lost) {
                 let why = if asset.is_shared() { AWAY } else { SHARED };
                 aside.push((*group, why.to_owned()));
             }

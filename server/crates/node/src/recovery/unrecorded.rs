@@ -32,6 +32,10 @@ impl Recovering {
         let groups: Vec<u64> = places.keys().rev().copied().collect();
         self.places = Some(places);
         for group in groups {
+            if lost {
+                // Its record may be there, and only nothing say that it is committed.
+                self.prove_created(group);
+            }
             self.adopt(group, |covered| lost || (covered > 0 && !lax));
         }
     }
