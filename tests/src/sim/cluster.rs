@@ -20,6 +20,7 @@ mod clients;
 mod copy;
 mod faults;
 mod liveness;
+mod log_end;
 mod network;
 mod node;
 mod operator;

@@ -179,6 +179,8 @@ pub struct Shell {
     pub fenced: Option<String>,
     /// Damage found at the start that cost nothing.
     pub blemishes: Vec<String>,
+    /// Where the start found the log to end.
+    pub found_end: u64,
     rng: RefCell<Rng>,
 }
 
@@ -238,6 +240,7 @@ impl Shell {
             results: (Arc::new(sender), receiver),
             fenced: None,
             blemishes,
+            found_end: report.end_lsn,
             rng: RefCell::new(rng),
         };
         shell.send(META_GROUP, Input::Meta(Box::new(meta)));

@@ -40,12 +40,19 @@ fn a_cluster_keeps_its_promises_and_recovers() {
     let (mut counters, mut recoveries, mut failed) = (Counters::new(), Vec::new(), Vec::new());
     for seed in range {
         let mut plan = Plan::draw(seed);
+        let has = |var| std::env::var(var).ok().map(|action| plan.to_string().contains(&action));
+        if has("GUST_WITH") == Some(false) || has("GUST_WITHOUT") == Some(true) {
+            continue;
+        }
         if std::env::var_os("GUST_REDUCE").is_some() {
             plan = reduce(plan, None);
             eprintln!("{plan}");
         }
         match run(&plan, None, print) {
             Ok(outcome) => {
+                if outcome.counters.contains_key("undetectable losses") {
+                    eprintln!("an undetectable loss in seed {seed}");
+                }
                 outcome.counters.iter().for_each(|(k, n)| *counters.entry(k).or_default() += n);
                 recoveries.push(outcome.recovery_ms);
             }
@@ -63,7 +70,8 @@ fn a_cluster_keeps_its_promises_and_recovers() {
         "seeds {failed:?} fail; for a short trace of one: GUST_SEED=n GUST_REDUCE=1 cargo test \
          -p gust-tests --test sim a_cluster"
     );
-    for (what, least) in FLOORS.iter().filter(|_| recoveries.len() >= 30) {
+    let is_fair = recoveries.len() >= 30 && std::env::var_os("GUST_WITHOUT").is_none();
+    for (what, least) in FLOORS.iter().filter(|_| is_fair) {
         let count = counters.get(what).copied().unwrap_or(0);
         assert!(10 * count >= least * recoveries.len() as u64, "blind: only {count} {what}");
     }

@@ -3,12 +3,23 @@
 use gust_tests::sim::cluster::plan::Action::{self, *};
 use gust_tests::sim::cluster::plan::Harm::*;
 use gust_tests::sim::cluster::plan::Kind::*;
-use gust_tests::sim::cluster::{Plan, run};
+use gust_tests::sim::cluster::{Counters, Plan, run};
 
-fn holds(seed: u64, actions: &[(i64, i64, Action)]) {
+pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
     let plan = Plan { seed, actions: actions.to_vec() };
-    if run(&plan, None, false).is_err() {
-        panic!("{:?}", run(&plan, None, true));
+    run(&plan, None, false)
+        .unwrap_or_else(|_| panic!("{plan} {:?}", run(&plan, None, true)))
+        .counters
+}
+
+/// A change of timing can take a seed past its fault: `damage.rs` aims at the same ones.
+#[test]
+fn seeds_that_failed_once() {
+    for seed in [
+        537, 716, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348, 3350,
+        3493, 3643, 4648, 4885, 5608, 5687, 5959, 8629, 9925,
+    ] {
+        holds(seed, &Plan::draw(seed).actions);
     }
 }
 

@@ -17,6 +17,7 @@ use gust_tests::sim::{Options, Summary, run, seeds};
 use std::sync::Arc;
 
 mod cluster;
+mod damage;
 mod found;
 
 /// Runs a seed; a failure, or a panic, names the command that repeats it.

@@ -45,7 +45,8 @@ impl Cluster {
                 self.nodes[at].is_failing = true;
                 self.nodes[at].disk.fail_sync(1 + self.rng.below(8));
             }
-            Action::Damage(at, harm, choice) => self.damage(at, harm, choice),
+            Action::Damage(at, harm, choice) => self.damage(at, harm, choice, None),
+            Action::DamageEnd(at, harm, name) => self.damage(at, harm, 0, Some(name)),
             Action::Wipe(at) => self.wipe(at),
             Action::LameDuck(at) => self.nodes[at].is_leaving = true,
             Action::Swap(a, b) => {
@@ -87,14 +88,15 @@ impl Cluster {
         Ok(())
     }
 
-    fn damage(&mut self, at: usize, harm: Harm, choice: u64) {
+    fn damage(&mut self, at: usize, harm: Harm, choice: u64, name: Option<&str>) {
         self.kill(at);
         self.judge.excuse(at);
         let node = &mut self.nodes[at];
         node.is_damaged = true;
         node.disk.crash_at(u64::MAX);
-        if let Ok(what) = damage(&node.disk, harm, &mut Rng::new(choice)) {
-            self.note(format_args!("node {at}: {harm:?} {what}"));
+        if let Ok((path, offset)) = damage(&node.disk, harm, name, &mut Rng::new(choice)) {
+            node.log_end.damaged(&path);
+            self.note(format_args!("node {at}: {harm:?} {path} at {offset}"));
             self.count("damaged files");
         }
     }
@@ -113,7 +115,11 @@ impl Cluster {
 /// The nodes that stay down while an action lasts.
 fn downed(action: Action) -> Nodes {
     match action {
-        Action::Kill(at) | Action::Stop(at) | Action::Damage(at, ..) | Action::Wipe(at) => 1 << at,
+        Action::Kill(at)
+        | Action::Stop(at)
+        | Action::Damage(at, ..)
+        | Action::DamageEnd(at, ..)
+        | Action::Wipe(at) => 1 << at,
         Action::PowerCut(nodes) => nodes,
         Action::Swap(a, b) => 1 << a | 1 << b,
         _ => 0,
@@ -140,15 +146,25 @@ fn files(disk: &HostileDisk, dir: &str) -> Vec<String> {
     below.collect()
 }
 
-/// Harms some file where something is written in it; says where.
-fn damage(disk: &HostileDisk, harm: Harm, rng: &mut Rng) -> io::Result<String> {
+/// Harms some file where something is written in it, or the end of the last one with `name` in its
+/// path. Returns path and offset.
+fn damage(
+    disk: &HostileDisk,
+    harm: Harm,
+    name: Option<&str>,
+    rng: &mut Rng,
+) -> io::Result<(String, u64)> {
     let all = files(disk, "");
-    let path = all.get(rng.below(all.len() as u64) as usize).ok_or(io::ErrorKind::NotFound)?;
+    let path = match name {
+        Some(name) => all.iter().filter(|path| path.contains(name)).max(),
+        None => all.get(rng.below(all.len() as u64) as usize),
+    };
+    let path = path.ok_or(io::ErrorKind::NotFound)?;
     let file = disk.open(path, OpenMode::Read)?;
     let mut bytes = vec![0; file.len()? as usize];
     file.read_exact_at(&mut bytes, 0)?;
     let used = bytes.iter().rposition(|byte| *byte != 0).ok_or(io::ErrorKind::NotFound)?;
-    let offset = rng.below(used as u64);
+    let offset = if name.is_some() { used as u64 } else { rng.below(used as u64) };
     let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);
     match harm {
         Harm::Flip => disk.flip_bit(path, offset, rng.below(8) as u8)?,
@@ -158,7 +174,8 @@ fn damage(disk: &HostileDisk, harm: Harm, rng: &mut Rng) -> io::Result<String> {
         Harm::RemoveDir => {
             files(disk, &format!("{dir}/")).iter().try_for_each(|path| disk.remove(path))?;
             disk.remove_dir(dir)?;
+            return Ok((format!("{dir}/"), 0));
         }
     }
-    Ok(format!("{path} at {offset} of {used}"))
+    Ok((path.clone(), offset))
 }

@@ -1,6 +1,7 @@
 //! A machine of the cluster: its disk, its clock, and the threads of its process.
 
 use super::copy::Copies;
+use super::log_end::LogEnd;
 use super::{Cluster, MS, NODES, SECOND, Step};
 use crate::sim::invariant::{Seen, Verdict, Violation};
 use crate::sim::rng::Rng;
@@ -62,6 +63,7 @@ pub(super) struct Node {
     pub is_failing: bool,
     /// Files of it were damaged at some time.
     pub is_damaged: bool,
+    pub log_end: LogEnd,
     pub copies: Copies,
 }
 
@@ -85,6 +87,7 @@ impl Node {
             fills: 0,
             is_failing: false,
             is_damaged: false,
+            log_end: LogEnd::default(),
             copies: Copies::default(),
             rng,
         }
@@ -195,6 +198,16 @@ impl Cluster {
                     shell.found(at as u64 + 1, self.founders as u64);
                 }
                 self.judge.started(at, &shell);
+                if node.log_end.looks_torn(shell.found_end) {
+                    // Its engines have all groups after their first turn.
+                    (0..SHARDS).for_each(|shard| shell.turn(shard, self.now + node.skew));
+                    self.judge.lost_last_sync(&Seen {
+                        at,
+                        shell: &shell,
+                        disk: &node.disk,
+                        is_damaged: true,
+                    });
+                }
                 node.shell = Some(shell);
                 return self.observe(at, Thread::Worker);
             }
@@ -213,6 +226,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         node.disk = node.disk.crash(node.rng.bits());
         node.boots += 1;
+        node.log_end.is_unnoted = true;
         node.is_failing = false;
     }
 
@@ -295,6 +309,7 @@ impl Cluster {
         if let Some(why) = shell.fenced.as_ref().filter(|_| !node.is_failing) {
             return Err(Violation::new("runs", format!("the log of node {at} failed: {why}")));
         }
+        node.log_end.synced(shell.log_synced());
         let (lines, events) = (std::mem::take(&mut shell.lines), std::mem::take(&mut shell.events));
         let seen = Seen { at, shell, disk: &node.disk, is_damaged: node.is_damaged };
         self.judge.outputs(&seen, &events, &lines)?;

@@ -59,6 +59,8 @@ pub enum Action {
     FailSync(usize),
     /// The node is killed and a file is damaged, which the number chooses.
     Damage(usize, Harm, u64),
+    /// The same at the end of the last file whose path has this text in it. Seeds draw none.
+    DamageEnd(usize, Harm, &'static str),
     /// The node comes back under its name with an empty disk.
     Wipe(usize),
     /// Two servers come back with the disks of each other.

@@ -153,6 +153,14 @@ impl Judge {
         self.states.look_again(at);
     }
 
+    /// Damage has taken the last sync of a node's log, and all that could tell. If that broke
+    /// promises, it is counted and they are void; all other invariants still have to hold.
+    pub fn lost_last_sync(&mut self, node: &Seen<'_>) {
+        if self.promises.void_broken(&self.history, node) {
+            self.history.count("undetectable losses");
+        }
+    }
+
     /// Files that a node lacks from now on were taken by a fault.
     pub fn excuse(&mut self, at: usize) {
         self.holdings.forget(at);

@@ -22,6 +22,15 @@ struct Promise {
 }
 
 impl Promises {
+    /// Forgets those that the replicas of a node do not keep; whether there were any.
+    pub fn void_broken(&mut self, history: &History, node: &Seen<'_>) -> bool {
+        let broken = self.0.extract_if(.., |(id, replica), promise| {
+            let group = node.shell.group(*id).filter(|group| group.node() == *replica);
+            group.is_some_and(|group| promise.is_kept(history, node, group).is_err())
+        });
+        broken.count() > 0
+    }
+
     pub fn check(&mut self, history: &History, node: &Seen<'_>, line: &Line) -> Verdict {
         let (id, m) = match line {
             Line::Raft(id, m) => (*id, m),

@@ -102,6 +102,11 @@ impl Shell {
         self.lane.wal().next_lsn()
     }
 
+    /// How far it is synced.
+    pub fn log_synced(&self) -> Lsn {
+        self.lane.wal().durable_lsn()
+    }
+
     /// Bytes a recovery would read now.
     pub fn log_bytes(&self) -> u64 {
         self.lane.wal().live_bytes()
