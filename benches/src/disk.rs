@@ -6,28 +6,48 @@ use anyhow::{Context, Result};
 use hdrhistogram::Histogram;
 use rustix::fs::OFlags;
 use std::fs::OpenOptions;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::time::Instant;
 
 /// Direct writes are aligned to this.
 const PAGE: usize = 4096;
 
-/// How long it takes to overwrite one page and sync it.
+/// How long it takes to overwrite one page and sync it: by itself, and between a request and its
+/// answer over loopback, which is the least that any server needs for a durable ack.
 pub fn sync_time() -> Result<String> {
-    let times = write(PAGE, 500, 2)?;
-    let at = |quantile| times.value_at_quantile(quantile) / 1000;
-    Ok(format!("the disk alone syncs a page in {} / {} µs (p50 / p99)", at(0.5), at(0.99)))
+    let alone = write(PAGE, 500, 2, || Ok(()))?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let client = TcpStream::connect(listener.local_addr()?)?;
+    let (mut server, _) = listener.accept()?;
+    std::thread::spawn(move || io::copy(&mut &client, &mut &client));
+    let acked = write(PAGE, 500, 2, || {
+        server.write_all(b"+")?;
+        server.read_exact(&mut [0])
+    })?;
+    let [alone, acked] = [alone, acked].map(|times| {
+        let at = |quantile| times.value_at_quantile(quantile) / 1000;
+        format!("{} / {} µs", at(0.5), at(0.99))
+    });
+    Ok(format!("the disk alone syncs a page in {alone} (p50 / p99), with a round trip in {acked}"))
 }
 
 /// How fast a new file is written and synced in large pieces.
 pub fn bandwidth() -> Result<String> {
     let size = 4 << 20;
-    let times = write(size, 48, 1)?;
+    let times = write(size, 48, 1, || Ok(()))?;
     Ok(format!("the disk alone syncs {:.0} MB/s", size as f64 * 1000.0 / times.mean()))
 }
 
-/// Writes a file of `count` synced pieces, `passes` times; returns the times of the last pass.
-fn write(size: usize, count: usize, passes: usize) -> Result<Histogram<u64>> {
+/// Writes a file of `count` synced pieces, `passes` times, with `then` after each; returns the
+/// times of the last pass.
+fn write(
+    size: usize,
+    count: usize,
+    passes: usize,
+    mut then: impl FnMut() -> io::Result<()>,
+) -> Result<Histogram<u64>> {
     let path = crate::server::base().join(format!("{}-disk", std::process::id()));
     let file = OpenOptions::new()
         .write(true)
@@ -45,6 +65,7 @@ fn write(size: usize, count: usize, passes: usize) -> Result<Histogram<u64>> {
             let start = Instant::now();
             file.write_all_at(aligned, (n * size) as u64)?;
             file.sync_data()?;
+            then()?;
             times.record(start.elapsed().as_nanos() as u64)?;
         }
     }
