@@ -286,8 +286,9 @@ impl Wal {
         });
         let (file, pos) = (self.current(), self.pos);
         let end = pos + total;
-        let ahead = if end > self.touched && total < AHEAD {
-            end.next_multiple_of(AHEAD).min(capacity).max(end)
+        let ahead = if end > self.touched && total <= SMALL {
+            let step = if capacity < 16 * AHEAD { AHEAD / 2 } else { AHEAD };
+            end.next_multiple_of(step).min(capacity).max(end)
         } else {
             end
         };
@@ -438,9 +439,11 @@ const LARGEST_BATCH: u64 = 1 << 30;
 
 /// A small write into space that was only reserved goes on with zeros up to a
 /// multiple of this: the sync after a first write into reserved space commits
-/// the file system's journal, which costs as much as the sync itself. A larger
-/// write carries that cost alone.
-const AHEAD: u64 = 256 << 10;
+/// the file system's journal, which costs as much as the sync itself. So one
+/// page in 128 pays, which keeps that out of the p99. Small files take half steps.
+const AHEAD: u64 = 512 << 10;
+/// A larger write carries that cost alone: zeros would double what the disk has to write.
+const SMALL: u64 = 32 << 10;
 
 /// Bytes of an empty block.
 pub(super) fn mark_bytes() -> u64 {
