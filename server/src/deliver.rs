@@ -124,13 +124,17 @@ impl<'a> Message<'a> {
     pub fn to_owned_message(&self) -> OwnedMessage {
         let parts = [self.subject, self.reply, self.headers, self.payload];
         let size = parts.iter().map(|part| part.len()).sum::<usize>();
-        let [subject, reply, headers, payload] = if size <= JOINED {
-            let mut all = Bytes::from(parts.concat());
-            parts.map(|part| all.split_to(part.len()))
-        } else {
-            parts.map(|part| self.own(part))
-        };
-        OwnedMessage { subject, reply, headers, payload }
+        if size > JOINED {
+            let [subject, reply, headers, payload] = parts.map(|part| self.own(part));
+            return OwnedMessage { subject, reply, headers, payload };
+        }
+        let mut all = Bytes::from(parts.concat());
+        OwnedMessage {
+            subject: all.split_to(self.subject.len()),
+            reply: all.split_to(self.reply.len()),
+            headers: all.split_to(self.headers.len()),
+            payload: all,
+        }
     }
 
     /// A part of it with a buffer of its own.

@@ -134,14 +134,15 @@ pub fn put_message(out: &mut BytesMut, m: &MessageView<'_>) {
     debug_assert!(m.subject.len() <= u16::MAX as usize && len <= MAX_FRAME);
     out.reserve(len);
     let start = out.len();
-    out.put_u32_le(len as u32);
-    out.put_u32_le(0);
-    out.put_u8(kind::MESSAGE);
-    out.put_u8(0);
-    out.put_u16_le(m.subject.len() as u16);
-    out.put_u32_le(m.headers.len() as u32);
-    out.put_u64_le(m.seq);
-    out.put_i64_le(m.ts);
+    // In one piece: each `put` into `out` would be a call.
+    let mut head = [0; 32];
+    head[..4].copy_from_slice(&(len as u32).to_le_bytes());
+    head[8] = kind::MESSAGE;
+    head[10..12].copy_from_slice(&(m.subject.len() as u16).to_le_bytes());
+    head[12..16].copy_from_slice(&(m.headers.len() as u32).to_le_bytes());
+    head[16..24].copy_from_slice(&m.seq.to_le_bytes());
+    head[24..].copy_from_slice(&m.ts.to_le_bytes());
+    out.extend_from_slice(&head);
     out.put_slice(m.subject);
     out.put_slice(m.headers);
     out.put_slice(m.payload);

@@ -24,7 +24,7 @@ use gust_node::{Room, StreamCall, StreamMail, Unused};
 use gust_raft::Ticket;
 use gust_raft::eraftpb::{self, MessageType};
 use gust_storage::wal::Lsn;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::oneshot;
@@ -43,6 +43,8 @@ pub struct Streams {
     engine: RefCell<Engine<AccountState>>,
     outputs: RefCell<Outputs<AccountState>>,
     bindings: RefCell<Bindings>,
+    /// The facts for file streams and for memory streams, looked up once for a run of messages.
+    facts: [Cell<Option<Facts>>; 2],
     /// Messages that are [held back](Shard::hold_back) and their bytes, while that is so.
     held: RefCell<Option<(Vec<StreamMail>, usize)>>,
 }
@@ -121,7 +123,12 @@ impl Around<AccountState> for Shard {
     }
 
     fn facts(&self, _: &AccountState, memory: bool) -> Facts {
-        super::facts::facts(self, memory)
+        let known = &self.streams.facts[usize::from(memory)];
+        known.get().unwrap_or_else(|| {
+            let facts = super::facts::facts(self, memory);
+            known.set(Some(facts));
+            facts
+        })
     }
 
     fn facts_in(&self, account: &AccountState, memory: bool, tier: Tier) -> Facts {
@@ -337,6 +344,7 @@ impl Shard {
     /// Does what the streams want done, in order.
     fn execute(&self) {
         loop {
+            self.streams.facts.iter().for_each(|facts| facts.set(None));
             let next = self.streams.outputs.borrow_mut().take();
             match next {
                 Some(output) => self.execute_one(output),

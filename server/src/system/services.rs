@@ -15,6 +15,7 @@ use crate::monitor::{
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
+use gust_jetstream::api::subject::ApiSubject;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -190,6 +191,10 @@ fn call(
     m: &Message<'_>,
     origin: Origin<'_>,
 ) -> bool {
+    // Every pull and direct get comes by here.
+    if matches!(service, Service::JetStreamApi) && ApiSubject::is_data(m.subject) {
+        return false;
+    }
     let client = match origin {
         Origin::Client(c) => Some(c.clone()),
         Origin::Server | Origin::Peer { .. } => None,

@@ -18,17 +18,21 @@ const GATEWAY_REPLIES: [&[u8]; 2] = [b"_GR_.", b"$GR."];
 /// Through which the server recognises its own replies.
 const OWN_REPLIES: [&[u8]; 2] = [b"_R_.", b"$JS.ACK."];
 
-fn starts_with_one_of(subject: &[u8], prefixes: &[&[u8]]) -> bool {
-    prefixes.iter().any(|p| subject.starts_with(p))
+// Inlined, for this crate is optimised for size: as calls these took a sixth of a publish.
+#[inline]
+fn starts_with_one_of(subject: &[u8], [a, b]: &[&[u8]; 2]) -> bool {
+    subject.starts_with(a) || subject.starts_with(b)
 }
 
 /// Whether clients (outside the system account) may never publish to `subject`.
+#[inline]
 pub fn reserved_publish(subject: &[u8], system_account: bool) -> bool {
     starts_with_one_of(subject, &GATEWAY_REPLIES)
         || (!system_account && subject.starts_with(b"$NRG."))
 }
 
 /// Whether clients may not name `reply` as where to answer.
+#[inline]
 pub fn reserved_reply(reply: &[u8]) -> bool {
     starts_with_one_of(reply, &OWN_REPLIES) || starts_with_one_of(reply, &GATEWAY_REPLIES)
 }

@@ -3,18 +3,8 @@
 use bytes::{BufMut, BytesMut};
 
 /// Appends a number.
-pub fn put(out: &mut BytesMut, mut v: u64) {
-    let mut digits = [0u8; 20];
-    let mut at = digits.len();
-    loop {
-        at -= 1;
-        digits[at] = b'0' + (v % 10) as u8;
-        v /= 10;
-        if v == 0 {
-            break;
-        }
-    }
-    out.put_slice(&digits[at..]);
+pub fn put(out: &mut BytesMut, v: u64) {
+    out.put_slice(itoa::Buffer::new().format(v).as_bytes());
 }
 
 /// Reads a number: digits only, no sign, no overflow.

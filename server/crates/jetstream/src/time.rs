@@ -5,7 +5,7 @@ use crate::effect::Nanos;
 use crate::json::{JsonEmpty, JsonError, JsonRead, Reader};
 use jiff::tz::TimeZone;
 use serde::{Serialize, Serializer};
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Display};
 
 /// Seconds from the Unix epoch to `0001-01-01T00:00:00Z`.
 const GO_ZERO_SECS: i64 = -62_135_596_800;
@@ -45,6 +45,29 @@ impl Time {
         self == Time::ZERO
     }
 
+    /// Writes it into `out` and returns the part that is used. Every direct get needs one, and
+    /// `write!` is slow for that. Years before 0, which RFC 3339 cannot name, show as 0.
+    pub fn text(self, out: &mut [u8; 30]) -> &[u8] {
+        let second = jiff::Timestamp::from_second(self.secs).unwrap_or(jiff::Timestamp::MAX);
+        let t = TimeZone::UTC.to_datetime(second);
+        *out = *b"0000-00-00T00:00:00.000000000Z";
+        let mut put = |at: std::ops::Range<usize>, mut n: u32| {
+            for digit in out[at].iter_mut().rev() {
+                (*digit, n) = (b'0' + (n % 10) as u8, n / 10);
+            }
+        };
+        put(0..4, t.year().max(0) as u32);
+        put(5..7, t.month() as u32);
+        put(8..10, t.day() as u32);
+        put(11..13, t.hour() as u32);
+        put(14..16, t.minute() as u32);
+        put(17..19, t.second() as u32);
+        put(20..29, self.nanos);
+        let end = out[20..29].iter().rposition(|d| *d != b'0').map_or(19, |last| 21 + last);
+        out[end] = b'Z';
+        &out[..=end]
+    }
+
     /// Reads RFC 3339, as Go's `time.Parse(time.RFC3339, …)`.
     pub fn parse(text: &str) -> Option<Time> {
         // jiff accepts more than RFC 3339 (a space for the `T`, annotations).
@@ -71,27 +94,7 @@ impl Default for Time {
 
 impl Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let second = jiff::Timestamp::from_second(self.secs).unwrap_or(jiff::Timestamp::MAX);
-        let t = TimeZone::UTC.to_datetime(second);
-        write!(
-            f,
-            "{:04}-{:02}-{:02}T{:02}:{:02}:{:02}",
-            t.year(),
-            t.month(),
-            t.day(),
-            t.hour(),
-            t.minute(),
-            t.second()
-        )?;
-        if self.nanos != 0 {
-            let (mut fraction, mut width) = (self.nanos, 9);
-            while fraction % 10 == 0 {
-                fraction /= 10;
-                width -= 1;
-            }
-            write!(f, ".{fraction:0width$}")?;
-        }
-        f.write_char('Z')
+        f.write_str(&String::from_utf8_lossy(self.text(&mut Default::default())))
     }
 }
 

@@ -181,14 +181,21 @@ impl<'a> ApiSubject<'a> {
     /// Reads a subject; `None` when it is not one of the API.
     pub fn parse(subject: &'a [u8]) -> Option<ApiSubject<'a>> {
         let rest = subject.strip_prefix(PREFIX.as_bytes())?;
-        // MSG.NEXT and DIRECT.GET are outside the import that swallows the rest.
-        let outside = [&b"DIRECT.GET."[..], b"CONSUMER.MSG.NEXT."];
-        let otherwise = match outside.iter().any(|p| rest.starts_with(p)) {
+        let otherwise = match Self::is_data(subject) {
             true => ApiSubject::NoResponders,
             false => ApiSubject::Silent,
         };
         let known = std::str::from_utf8(rest).ok().and_then(endpoint);
         Some(known.map_or(otherwise, ApiSubject::Endpoint))
+    }
+
+    /// Whether it asks for messages (MSG.NEXT, DIRECT.GET). Consumers and streams that exist
+    /// have subscriptions of their own for that, and nobody answers for the others.
+    #[inline]
+    pub fn is_data(subject: &[u8]) -> bool {
+        subject.strip_prefix(PREFIX.as_bytes()).is_some_and(|rest| {
+            rest.starts_with(b"DIRECT.GET.") || rest.starts_with(b"CONSUMER.MSG.NEXT.")
+        })
     }
 }
 

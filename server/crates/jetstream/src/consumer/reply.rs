@@ -27,12 +27,12 @@ impl Replies {
                 let domain: &[u8] = if stream.domain.is_empty() { b"_" } else { &stream.domain };
                 for part in [domain, &account_hash(&stream.account)] {
                     out.put_slice(part);
-                    out.put_u8(b'.');
+                    out.extend_from_slice(b".");
                 }
             }
             for part in [&stream.name, consumer] {
                 out.put_slice(part);
-                out.put_u8(b'.');
+                out.extend_from_slice(b".");
             }
             out.freeze()
         };
@@ -43,20 +43,20 @@ impl Replies {
     pub fn ack(&mut self, deliveries: u64, sseq: u64, dseq: u64, ts: i64, pending: u64) -> Bytes {
         // Five numbers of at most 20 digits, a sign and four dots.
         let need = self.ack.len() + 105;
-        let prefix = self.ack.clone();
-        let out = self.room(need);
-        out.put_slice(&prefix);
+        self.room(need);
+        let out = &mut self.arena;
+        out.extend_from_slice(&self.ack);
         put_number(out, deliveries);
         for v in [sseq, dseq] {
-            out.put_u8(b'.');
+            out.extend_from_slice(b".");
             put_number(out, v);
         }
-        out.put_u8(b'.');
+        out.extend_from_slice(b".");
         if ts < 0 {
             out.put_u8(b'-');
         }
         put_number(out, ts.unsigned_abs());
-        out.put_u8(b'.');
+        out.extend_from_slice(b".");
         put_number(out, pending);
         out.split().freeze()
     }

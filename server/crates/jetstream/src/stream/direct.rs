@@ -200,7 +200,11 @@ impl Stream {
         headers::put(&mut h, b"Nats-Stream", self.name().as_bytes());
         headers::put(&mut h, b"Nats-Subject", &m.subject);
         headers::put_number(&mut h, b"Nats-Sequence", m.seq);
-        headers::put(&mut h, b"Nats-Time-Stamp", Time::from_nanos(m.ts).to_string().as_bytes());
+        headers::put(
+            &mut h,
+            b"Nats-Time-Stamp",
+            Time::from_nanos(m.ts).text(&mut Default::default()),
+        );
         if let Some(p) = place {
             headers::put_number(&mut h, b"Nats-Num-Pending", p.pending);
             headers::put_number(&mut h, b"Nats-Last-Sequence", p.last);
