@@ -1,5 +1,7 @@
-//! Makes the table of the console's files, so that they are part of the binary.
+//! Compresses the console's files and makes a table of them, so that they are part of the binary.
 
+use flate2::Compression;
+use flate2::read::GzEncoder;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
@@ -11,12 +13,16 @@ fn main() -> io::Result<()> {
     collect(&root, &mut files)?;
     files.sort();
     let mut table = String::from("&[\n");
-    for file in files {
-        let name = file.strip_prefix(&root).unwrap_or(&file).to_string_lossy().replace('\\', "/");
-        let _ = writeln!(table, "    ({name:?}, include_bytes!({:?})),", file.display());
+    let out = PathBuf::from(env::var("OUT_DIR").unwrap_or_default());
+    for (n, file) in files.iter().enumerate() {
+        let packed = out.join(format!("{n}.gz"));
+        let mut encoder = GzEncoder::new(fs::File::open(file)?, Compression::best());
+        io::copy(&mut encoder, &mut fs::File::create(&packed)?)?;
+        let name = file.strip_prefix(&root).unwrap_or(file).to_string_lossy().replace('\\', "/");
+        let _ = writeln!(table, "    ({name:?}, include_bytes!({:?})),", packed.display());
     }
     table.push(']');
-    fs::write(Path::new(&env::var("OUT_DIR").unwrap_or_default()).join("console.rs"), table)
+    fs::write(out.join("console.rs"), table)
 }
 
 fn collect(dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {

@@ -4,14 +4,11 @@
 //! still the same. A path that names no file is one of the console's pages.
 
 use crate::http::{Reply, Request, header};
-use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
+use flate2::bufread::GzDecoder;
 use hyper::header::HeaderValue;
-use std::collections::BTreeMap;
-use std::io::Write;
-use std::sync::OnceLock;
+use std::io::Read;
 
+/// Their paths, and their contents in gzip.
 static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
 
 /// The page that shows all others.
@@ -20,24 +17,6 @@ const INDEX: &str = "index.html";
 /// Names a directory that is served instead, so that who works on the console need not
 /// build; in debug builds only.
 const DIRECTORY: &str = "GUST_CONSOLE_DIR";
-
-struct File {
-    plain: Bytes,
-    compressed: Bytes,
-    tag: String,
-}
-
-impl File {
-    fn new(plain: Bytes) -> Self {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
-        // Writing to memory does not fail.
-        let _ = encoder.write_all(&plain);
-        let compressed = encoder.finish().unwrap_or_default().into();
-        let digest = ring::digest::digest(&ring::digest::SHA256, &plain);
-        let tag = data_encoding::HEXLOWER.encode(&digest.as_ref()[..8]);
-        Self { plain, compressed, tag: format!("\"{tag}\"") }
-    }
-}
 
 /// Answers a request for a file or a page.
 pub fn serve(request: &Request) -> Reply {
@@ -52,23 +31,26 @@ pub fn serve(request: &Request) -> Reply {
     {
         return from_disk(&directory, path);
     }
-    static ALL: OnceLock<BTreeMap<&str, File>> = OnceLock::new();
-    let all = ALL.get_or_init(|| {
-        FILES.iter().map(|(name, plain)| (*name, File::new(Bytes::from_static(plain)))).collect()
-    });
-    let Some(file) = all.get(path) else { return Reply::not_found() };
-    let reply = if request.header(&header::IF_NONE_MATCH).contains(&file.tag) {
+    let Some(&(_, compressed)) = FILES.iter().find(|(name, _)| *name == path) else {
+        return Reply::not_found();
+    };
+    let digest = ring::digest::digest(&ring::digest::SHA256, compressed);
+    let tag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&digest.as_ref()[..8]));
+    let reply = if request.header(&header::IF_NONE_MATCH).contains(&tag) {
         Reply::new(304, kind(path), "")
     } else if request.header(&header::ACCEPT_ENCODING).contains("gzip") {
         let gzip = HeaderValue::from_static("gzip");
-        Reply::new(200, kind(path), file.compressed.clone()).with(header::CONTENT_ENCODING, gzip)
+        Reply::new(200, kind(path), compressed).with(header::CONTENT_ENCODING, gzip)
     } else {
-        Reply::new(200, kind(path), file.plain.clone())
+        let mut plain = Vec::new();
+        // The build has made it, so it decodes.
+        let _ = GzDecoder::new(compressed).read_to_end(&mut plain);
+        Reply::new(200, kind(path), plain)
     };
     let reply = reply
         .with(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"))
         .with(header::VARY, HeaderValue::from_static("accept-encoding"));
-    match HeaderValue::try_from(&file.tag) {
+    match HeaderValue::try_from(&tag) {
         Ok(tag) => reply.with(header::ETAG, tag),
         Err(_) => reply,
     }

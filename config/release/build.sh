@@ -50,6 +50,12 @@ export CFLAGS="-ffile-prefix-map=$home=/cargo"
 CFLAGS+=' -Wno-builtin-macro-redefined -D__DATE__="-" -D__TIME__="-"'
 # Most of the code is cold. What is marked #[inline], is small or has one caller is inlined as ever.
 RUSTFLAGS+=" -Cllvm-args=-inlinedefault-threshold=75"
+# Nor is code copied for the paths of errors, or to save a jump.
+for option in inline-cold-callsite-threshold=0 inlinecold-threshold=0 tail-dup-placement=false unroll-runtime=false; do
+    RUSTFLAGS+=" -Cllvm-args=-$option"
+done
+# Zig links it for a fixed address in any case.
+RUSTFLAGS+=" -Crelocation-model=static"
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false CARGO_PROFILE_DEV_STRIP=true
 
 for arch; do
