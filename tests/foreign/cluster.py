@@ -56,6 +56,21 @@ def publish(sh, n):
     soon(sh, f"nats pub -J orders.new order-{n} -H Nats-Msg-Id:{n}", f"Sequence: {n}")
 
 
+def servers(cluster, shells):
+    """Each server is listed, and a request finds who answers on another one."""
+    sh, names = shells[0], [s.name for s in cluster.servers]
+    repliers = [shell.spawn(f"nats reply who {name}-answers") for shell, name in zip(shells, names)]
+    try:
+        soon(sh, "nats request who '' --count 60 --raw", *[f"{name}-answers" for name in names])
+        soon(sh, f"nats server list {len(names)} {SYS}", *names)
+        soon(sh, f"nats server ping {len(names)} {SYS}", f"{len(names)} replies", *names)
+        soon(sh, f"nats server report connections {SYS}", *names)
+    finally:
+        for replier in repliers:
+            replier.kill()
+            replier.communicate()
+
+
 def use(cluster, shells):
     one, two, three = shells[:3]
     soon(one, ADD, "Stream ORDERS was created", "Replica:")
@@ -183,7 +198,7 @@ def main():
                 formed = lambda m: "leader" in m and len(m["replicas"]) == size - 1
                 until(lambda: formed(meta(server)), "the cluster has formed", WAIT)
             shells = [Shell(server) for server in cluster.servers]
-            for check in (use, step_down, scale, reports, kill_each, last):
+            for check in (servers, use, step_down, scale, reports, kill_each, last):
                 suite.run(f"{size}/{check.__name__}", check, cluster, shells)
             if size == 3 and can_preload():
                 suite.run("3/bad_machine", bad_machine, cluster, shells)
