@@ -17,6 +17,7 @@ use gust_node::assets::Asset;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 /// What is counted of streams: bytes of all their replicas, and consumers.
 const KEYS: [&str; 3] = ["storage", "memory", "consumers"];
@@ -24,6 +25,8 @@ const KEYS: [&str; 3] = ["storage", "memory", "consumers"];
 const PART: usize = 4096;
 /// The part of a server that leads no stream: an empty one would ask for the whole answer.
 const NO_STREAM: u64 = 0;
+/// How long such a server is waited for: it only adds to counters, and may not know the account.
+const IDLE: Duration = Duration::from_millis(250);
 
 /// [`KEYS`] by tier.
 type Counts = BTreeMap<String, [u64; 3]>;
@@ -104,16 +107,16 @@ impl Request {
                 _ => parts.extend(groups.chunks(PART).map(|part| (to, part.to_vec()))),
             }
         }
-        for to in fleet::present(&self.js) {
-            if to != self.js.assets.replica() && !parts.iter().any(|part| part.0 == to) {
-                parts.push((to, vec![NO_STREAM]));
-            }
-        }
+        let is_idle =
+            |to: &u64| *to != self.js.assets.replica() && !parts.iter().any(|part| part.0 == *to);
+        let idle = fleet::present(&self.js)
+            .into_iter()
+            .filter(is_idle)
+            .map(|to| (to, vec![NO_STREAM]))
+            .collect();
         let mut all = Vec::from_iter(self.measure(&here).await);
-        if parts.is_empty() {
-            return all;
-        }
-        let others = self.gather(parts).await;
+        let (mut others, idle) = tokio::join!(self.gather(parts), self.gather_within(idle, IDLE));
+        others.extend(idle);
         let served =
             |other: &Value| serde_json::from_value::<(u64, [u64; 2])>(other["api"].clone()).ok();
         for [total, errors] in BTreeMap::from_iter(others.iter().filter_map(served)).into_values() {

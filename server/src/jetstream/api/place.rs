@@ -152,10 +152,12 @@ impl Request {
         }
     }
 
-    /// Whether no majority is connected of the servers of the stream, or without one of the cluster.
+    /// Whether no majority is connected of the servers that the request needs.
     fn lacks_quorum(&self, e: &Endpoint<'_>) -> bool {
         let (assets, present) = (&self.js.assets, fleet::present(&self.js));
-        let all = match assets.find(&self.account.name, e.stream()) {
+        let is_for_registry =
+            matches!(e, Endpoint::StreamDelete { .. } | Endpoint::StreamUpdate { .. });
+        let all = match assets.find(&self.account.name, e.stream()).filter(|_| !is_for_registry) {
             Some(asset) => asset.holders(),
             None => assets.read(|r| r.active().map(|s| s.replica).collect()),
         };
@@ -281,7 +283,15 @@ impl Request {
     /// What other servers answer for the streams of `parts`, each given with the server's
     /// replica of the registry and the streams' groups. Who does not answer is left out.
     pub(super) async fn gather(&self, parts: Vec<(u64, Vec<u64>)>) -> Vec<Value> {
-        let answers = self.hear(parts, PATIENCE).await.into_iter();
+        self.gather_within(parts, PATIENCE).await
+    }
+
+    /// The same of those that answer within `patience`.
+    pub(super) async fn gather_within(&self, parts: Elsewhere, patience: Duration) -> Vec<Value> {
+        if parts.is_empty() {
+            return Vec::new();
+        }
+        let answers = self.hear(parts, patience).await.into_iter();
         answers.map(|answer| serde_json::from_slice(&answer).unwrap_or_default()).collect()
     }
 
