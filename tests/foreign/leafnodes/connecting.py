@@ -149,7 +149,9 @@ def check_monitoring(w):
     (down,), (up,) = leafs(hub), leafs(leaf)
     equal(set(down) - {"rtt"}, set(up) - {"rtt"})
     equal((down["name"], down["is_spoke"], up["name"], up["is_spoke"]), (leaf.name, False, hub.name, True))
-    equal((down["in_bytes"], down["out_bytes"]), (up["out_bytes"], up["in_bytes"]))
+    # nats-server counts what it has read after it has passed that on.
+    agree = lambda a, b: leafs(a)[0]["in_bytes"] == leafs(b)[0]["out_bytes"] > 0
+    wait(lambda: agree(hub, leaf) and agree(leaf, hub), "both sides count the same bytes")
     equal(get(hub, "/varz")["leaf"]["port"], hub.leaf_port)
     remote = {"local_account": "$G", "urls": [f"127.0.0.1:{hub.leaf_port}"], "deny": {"exports": ["x"]}}
     equal(get(leaf, "/varz")["leaf"]["remotes"], [remote])

@@ -22,7 +22,8 @@ class World(contextlib.ExitStack):
         super().__init__()
         binary = lambda kind: server_binary() if kind == "gust" else reference_binary(kind)
         self.binaries = {"hub": binary(hub), "leaf": binary(leaf)}
-        self.started = 0
+        assert all(self.binaries.values()), f"nats-server is not installed for {hub}-{leaf}"
+        self.started, self.hubs = 0, []
 
     def start(self, role, config, domain):
         self.started += 1
@@ -39,6 +40,7 @@ class World(contextlib.ExitStack):
         port = free_port()
         hub = self.start("hub", f"leafnodes {{ listen: 127.0.0.1:{port}\n{block}\n}}\n{config}", domain)
         hub.leaf_port = port
+        self.hubs.append(hub)
         return hub
 
     def leaf(self, hub, remote="", config="", domain="", url="nats://127.0.0.1:{}", block="", joins=True):
@@ -47,7 +49,8 @@ class World(contextlib.ExitStack):
         text = f'leafnodes {{ reconnect: "500ms"\n{block}\n{remotes} }}\n{config}'
         leaf = self.start("leaf", text, domain)
         try:
-            wait(lambda: not joins or leafs(leaf), "the leaf has joined")
+            is_known = lambda: any(row["name"] == leaf.name for s in self.hubs for row in leafs(s))
+            wait(lambda: not joins or (leafs(leaf) and is_known()), "the leaf has joined")
         except AssertionError as e:
             raise AssertionError(f"{e}: {leaf.log_tail(2)} | {hub.log_tail(2)}") from None
         return leaf

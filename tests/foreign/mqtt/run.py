@@ -73,7 +73,8 @@ class Device:
 
     def __exit__(self, *_):
         self.paho.disconnect()
-        self.paho.loop_stop()
+        # Its thread ends by itself, and `loop_stop` fails if that happens while it looks.
+        self.ends.get(timeout=WAIT)
 
     def subscribe(self, *filters):
         self.paho.subscribe(list(filters))
@@ -248,6 +249,7 @@ CHECKS = [each_qos, many_in_order, wildcards, topics_and_subjects, mappings, ret
 def main():
     suite = Suite("mqtt")
     for name, binary in [("gust", server_binary()), ("reference", reference_binary())]:
+        assert binary, "nats-server is not installed"
         with Broker(binary) as broker:
             for check in CHECKS:
                 suite.run(f"{name}/{check.__name__}", check, broker)
