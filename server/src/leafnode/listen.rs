@@ -99,6 +99,9 @@ async fn open(mut opening: Opening) {
     let server = opening.shard.server.clone();
     let strangers = &server.extensions.get::<Strangers>().waiting;
     let has_room = strangers.fetch_add(1, Relaxed) < server.options.load().limits.max_connections;
+    if has_room {
+        opening.shard.stand_in_line().await;
+    }
     let nonce = data_encoding::BASE64URL_NOPAD.encode(&clock::secret::<11>());
     let time = duration(server.auth_timeout(opening.client.kind()));
     let result = match has_room {

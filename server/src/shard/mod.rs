@@ -42,7 +42,7 @@ const READ_BUF: usize = 160 * 1024;
 /// millisecond.
 const MAILS: usize = 512;
 /// Sessions that leave [the line](Shard::stand_in_line) in one turn.
-const ABREAST: usize = 8;
+const ABREAST: usize = 4;
 /// How long a stop waits for streams that are busy.
 const SETTLE: Duration = Duration::from_secs(1);
 
