@@ -1,15 +1,15 @@
 // How things are, first in a sentence, then in numbers.
 
 import { html } from "../vendor/preact.js";
-import { mayChange, mayStore, pulse, system, useData, useList } from "../lib/api.js";
+import { mayChange, mayStore, pulse, runtime, system, useData, useList } from "../lib/api.js";
 import { Chart, Spark, total } from "../lib/chart.js";
-import { bytes, listed, percent, plural, rate, short, since, span, whole } from "../lib/format.js";
+import { ago, bytes, listed, percent, plural, rate, short, since, span, whole } from "../lib/format.js";
 import { Icon, Mark, Meter, Rate } from "../lib/marks.js";
 import { Clock, Fact, Facts, Head, Loaded, useTitle } from "../lib/parts.js";
 import { Table } from "../lib/table.js";
 import { to } from "../lib/route.js";
 import { AlertList } from "../lib/alert-list.js";
-import { Lifecycle } from "../lib/lifecycle.js";
+import { Lifecycle, Phase } from "../lib/lifecycle.js";
 import { Connect } from "../lib/connect.js";
 import { FirstSteps } from "../lib/first-steps.js";
 
@@ -43,6 +43,7 @@ export default function Overview() {
       <div class="stack">
         ${alerts.data?.items.length > 0 && html`<${Attention} items=${alerts.data.items} />`}
         <${Health} />
+        ${runtime.value?.phase === "ready" && runtime.value.settings && html`<${Runtime} of=${runtime.value} />`}
         <${Connect} />
       </div>
     </div></div>`;
@@ -128,7 +129,10 @@ const NODES = [
 ];
 
 const Nodes = ({ load }) => html`<section class="cell flush">
-  <div class="cell-h"><h2>Nodes</h2><a href=${to`cluster`} class="small">Cluster</a></div>
+  <div class="cell-h"><h2>Nodes</h2>
+    ${load.data?.items.every((n) => n.restart_safety.safe)
+      && html`<span class="small dim p1">any one may restart without losing a quorum</span>`}
+    <a href=${to`cluster`} class="small">Cluster</a></div>
   <div class="scroll"><${Loaded} load=${load} whole what="The list of nodes">${(list) => html`
     <${Table} columns=${NODES} rows=${list.items} rowKey=${(n) => n.name} label="Nodes" />`}<//></div></section>`;
 
@@ -161,8 +165,15 @@ function Changes() {
 }
 
 const Attention = ({ items }) => html`<section class="cell" data-first>
-  <div class="cell-h"><h2>Needs attention</h2><a class="small" href=${to`alerts`}>All ${short(items.length)}</a></div>
+  <div class="cell-h"><h2>Needs attention</h2><a class="small" href=${to`alerts`}>
+    ${items.length > 6 ? `All ${short(items.length)}` : "Alerts"}</a></div>
   <${AlertList} items=${items.slice(0, 6)} /></section>`;
+
+const Runtime = ({ of: { phase, settings, operation } }) => html`<section class="cell">
+  <div class="cell-h"><h2>Runtime</h2><a class="small" href=${to`settings`}>Settings</a></div>
+  <${Phase} of=${phase} />
+  <p class="small mid">${plural(settings.replicas, "replica")}, ${whole(settings.storage_gi)} GiB on each node.
+    ${operation?.ended_at && ` Changed and tested ${ago(operation.ended_at)}.`}</p></section>`;
 
 const SIGNALS = {
   process: "Process", client_port: "Client port", monitoring: "Monitoring",

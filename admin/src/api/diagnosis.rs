@@ -46,9 +46,9 @@ fn is_full(c: &ConsumerFacts) -> bool {
 fn long(ns: i64) -> String {
     match ns / SECOND {
         s @ ..120 => format!("{} s", s.max(0)),
-        s @ 120..7200 => format!("{} min", s / 60),
-        s @ 7200..172_800 => format!("{} h", s / 3600),
-        s => format!("{} days", s / 86400),
+        s @ 120..7200 => format!("{} min", (s + 30) / 60),
+        s @ 7200..172_800 => format!("{} h", (s + 1800) / 3600),
+        s => format!("{} days", (s + 43200) / 86400),
     }
 }
 

@@ -4,7 +4,7 @@ use crate::common::{connect, publish, until};
 use gust_tests::console::Visitor;
 use gust_tests::process::Server;
 use serde_json::{Value, json};
-use std::io::{BufRead, Read};
+use std::io::{BufRead, Read, Write};
 
 const PASSWORD: &str = "correct horse battery";
 const HOUR: u64 = 3_600_000_000_000;
@@ -63,6 +63,37 @@ fn who_reads_the_log_sets_up_the_console() {
         };
         assert!(!files.flatten().any(has) && !server.log().contains(secret));
     }
+}
+
+#[test]
+fn over_tls_a_session_is_bound_to_its_host() {
+    let pki = crate::pki::Pki::new();
+    pki.server("server", &[]);
+    let config = format!("admin {{ {} }}", pki.tls(""));
+    let server =
+        Server::with(&["serve", "--cluster", "nats://127.0.0.1:-1"], Some(&config)).unwrap();
+    let log = server.log();
+    let link = log.split("console at https://").nth(1).unwrap().lines().next().unwrap();
+    let (host, token) = link.split_once("/#setup=").unwrap();
+    let send = |line: &str, cookie: &str, body: String| {
+        let tls = rustls::ClientConnection::new(pki.client(""), "localhost".try_into().unwrap());
+        let socket = std::net::TcpStream::connect(host).unwrap();
+        let (mut stream, mut answer) =
+            (rustls::StreamOwned::new(tls.unwrap(), socket), String::new());
+        let head = format!("Host: {host}\r\nConnection: close\r\nCookie: {cookie}");
+        let request =
+            format!("{line} HTTP/1.1\r\n{head}\r\nContent-Length: {}\r\n\r\n", body.len());
+        stream.write_all((request + &body).as_bytes()).unwrap();
+        stream.read_to_string(&mut answer).unwrap();
+        answer
+    };
+    let body = json!({ "token": token, "username": "ann", "password": PASSWORD });
+    let answer = send("POST /api/v1/setup", "", body.to_string());
+    let cookie = answer.lines().find_map(|l| l.strip_prefix("set-cookie: ")).expect(&answer);
+    assert!(cookie.starts_with("__Host-") && cookie.contains("; Secure"), "{cookie}");
+    let status =
+        |cookie: &str| send("GET /api/v1/runtime", cookie, String::new())[9..12].to_owned();
+    assert_eq!([cookie, &cookie["__Host-".len()..]].map(status), ["200", "401"]);
 }
 
 /// Nobody changes anything without the right to, from another site, or by guessing.
