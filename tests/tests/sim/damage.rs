@@ -83,7 +83,8 @@ fn the_leader_of_the_registry_makes_up_for_a_loss_that_no_start_can_notice() {
         ];
         holds(seed, &faults).contains_key("undetectable losses")
     };
-    assert!((0..200).any(is_hit));
+    let seed = (0..200).find(|seed| is_hit(*seed)).expect("no promise is ever broken");
+    eprintln!("the search can begin at seed {seed}");
 }
 
 #[test]

@@ -5,9 +5,10 @@ use gust_tests::sim::cluster::plan::Harm::*;
 use gust_tests::sim::cluster::plan::Kind::*;
 use gust_tests::sim::cluster::{Counters, Plan, run};
 
+/// `GUST_TRACE` prints the trace also of a plan that holds.
 pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
     let plan = Plan { seed, actions: actions.to_vec() };
-    run(&plan, None, false)
+    run(&plan, None, std::env::var_os("GUST_TRACE").is_some())
         .unwrap_or_else(|_| panic!("{plan} {:?}", run(&plan, None, true)))
         .counters
 }
@@ -16,8 +17,8 @@ pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
 #[test]
 fn seeds_that_failed_once() {
     for seed in [
-        537, 716, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348, 3350,
-        3493, 3643, 4648, 4885, 5608, 5687, 5959, 8629, 9925,
+        537, 716, 1409, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348,
+        3350, 3493, 3643, 4648, 4885, 5608, 5687, 5959, 8629, 9925,
     ] {
         holds(seed, &Plan::draw(seed).actions);
     }

@@ -139,7 +139,13 @@ impl Node {
     fn learn_of_cluster(&mut self, founders: usize, now: i64) -> Result<(), String> {
         // Damage may have left nothing that says whose store it was.
         let unused = i128::from(now).to_le_bytes();
-        if self.is_damaged && Identity::open(&self.disk.fork(), unused, now)?.node == unused {
+        let identity = || {
+            // A power cut that is due is for the start, not for this look.
+            let disk = self.disk.fork();
+            disk.crash_at(u64::MAX);
+            Identity::open(&disk, unused, now).ok()
+        };
+        if self.is_damaged && identity().is_some_and(|found| found.node == unused) {
             (self.id, self.is_new) = (unused, true);
         }
         if self.is_new {
