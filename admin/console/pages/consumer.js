@@ -26,7 +26,7 @@ export default function Consumer({ account, stream, consumer }) {
     <${Head} path=${path} name=${consumer}
       acts=${mayChange.value && html`<${Actions} of=${load.data} address=${address} reload=${load.reload} />`}>
       <p class="row wrap under">${filters.map((filter) => html`<${Subject} value=${filter} box />`)}
-        ${!filters.length && html`<span>Everything in the stream ·</span>`}<span>${manner(mode, config)}</span>
+        ${!filters.length && html`<span>Everything in the stream.</span>`}<span>${manner(mode, config)}</span>
         ${config.description && html`<span>${config.description}</span>`}</p><//>
     <${Loaded} load=${load}>${() => html`
       <${Diagnosis} of=${load.data} address=${address} reload=${load.reload} />

@@ -60,7 +60,7 @@ export default function Insights({ query }) {
 function Events({ since }) {
   const all = useData("audit", { limit: 3 }, 15000).data?.items.filter((one) => Date.parse(one.at) >= since);
   return html`<p class="events row wrap small"><a href=${to`audit`}>Changes</a>
-    ${all?.length === 0 && html`<span class="mid">None in the console in this time</span>`}
+    ${all?.length === 0 && html`<span class="mid">None made here during this time</span>`}
     ${all?.reverse().map((one) => html`<span><b><${Clock} at=${one.at} as="minute" /></b> ${one.text}</span>`)}</p>`;
 }
 

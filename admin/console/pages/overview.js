@@ -172,7 +172,7 @@ const Attention = ({ items }) => html`<section class="cell" data-first>
 const Runtime = ({ of: { phase, settings, operation } }) => html`<section class="cell">
   <div class="cell-h"><h2>Runtime</h2><a class="small" href=${to`settings`}>Settings</a></div>
   <${Phase} of=${phase} />
-  <p class="small mid">${plural(settings.replicas, "replica")}, ${whole(settings.storage_gi)} GiB on each node.
+  <p class="small mid under">${plural(settings.replicas, "replica")}, ${whole(settings.storage_gi)} GiB on each node.
     ${operation?.ended_at && ` Changed and tested ${ago(operation.ended_at)}.`}</p></section>`;
 
 const SIGNALS = {
