@@ -50,7 +50,7 @@ export default async function managed() {
       await page.getByLabel("Subjects").press("Enter");
       await press("Review");
       await press("Create stream");
-      await page.getByRole("link", { name: "Create consumer" }).click();
+      await page.getByRole("link", { name: "Create consumer" }).first().click();
       await page.getByLabel("Name", { exact: true }).fill("packer");
       await page.getByText("Push, pull limits").click();
       await page.getByLabel("Back-off").fill("30, 60");
@@ -82,7 +82,7 @@ export default async function managed() {
     });
     await step("a new account gets a producer, and a stream from a backup", async () => {
       await page.goto("/accounts");
-      await page.getByRole("link", { name: "Create account" }).click();
+      await page.getByRole("link", { name: "Create account" }).first().click();
       await page.getByLabel("Name", { exact: true }).fill("checkout");
       await page.getByLabel("Streams", { exact: true }).fill("5");
       await press("Review");
@@ -143,7 +143,7 @@ export default async function managed() {
       await page.getByText("What a restart would stop").waitFor();
       await look("cluster-short");
       await page.goto("/alerts");
-      await page.getByText("no answer from gust-2").waitFor();
+      await page.getByText("no answer from gust-2").first().waitFor();
     });
     await step("an archive takes the buttons away, and disabling wants the name", async () => {
       await page.goto("/settings");
@@ -155,7 +155,7 @@ export default async function managed() {
       await dialog.getByLabel("to confirm").fill("fleet-eu1");
       await shoot(page, "light-managed-disable");
       await press("Disable messaging", dialog);
-      await page.getByText("Not enabled").waitFor();
+      await page.getByText("Not enabled").first().waitFor();
     });
   } finally {
     client?.close();

@@ -133,8 +133,8 @@ export default async function states() {
     await step("a server that goes away is noticed, and its return too", async () => {
       await page.goto("/accounts");
       await page.getByText("Live", { exact: true }).waitFor();
-      // Only what was there can be old.
-      await page.getByRole("cell").first().waitFor();
+      // Only what was there can be old; the skeleton has cells too.
+      await page.getByRole("link", { name: "$G" }).waitFor();
       await visitor.context.setOffline(true);
       await page.getByText("This is not current.").waitFor();
       await shoot(page, "offline");
