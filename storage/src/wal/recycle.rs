@@ -22,6 +22,11 @@ impl Wal {
     /// or given up.
     pub fn release_damaged(&mut self) {
         self.segments.iter_mut().for_each(|s| s.damaged = false);
+        // The empty file that stood for a lost log; if it stays it is recycled.
+        let stand_in = self.segments.front().filter(|s| s.capacity == 0 && self.segments.len() > 1);
+        if stand_in.is_some_and(|s| self.disk.remove(&s.path).is_ok()) {
+            self.segments.pop_front();
+        }
     }
 
     /// Recycles the oldest files as long as no group needs them; returns how

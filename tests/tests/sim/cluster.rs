@@ -26,7 +26,7 @@ const MISTAKES: [(Mistake, &str, u64); 11] = [
     (Mistake::AckUnsynced, "acked", 0),
     (Mistake::ConfirmsUnsynced, "acked", 0),
     (Mistake::ApplyLooksAround, "one_state", 1),
-    (Mistake::LeadsEarly, "one_content", 5),
+    (Mistake::LeadsEarly, "one_content", 14),
     (Mistake::VoteRecycled, "no_amnesia", 0),
     (Mistake::SnapshotEarly, "one_state", 3),
     (Mistake::LeaderStays, "liveness", 3),

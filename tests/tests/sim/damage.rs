@@ -58,7 +58,7 @@ fn files_are_missed_while_another_replica_has_never_had_any() {
     heals(&faults);
 }
 
-/// Node 2 lags and has to copy from node 0, the only one that can lead; then node 1 has to.
+/// Node 2 lags and has to copy from node 0, the only one that can lead, while node 1 is away.
 #[test]
 fn followers_that_copy_from_a_damaged_leader_keep_what_they_have_whole() {
     heals(&[
@@ -83,8 +83,7 @@ fn the_leader_of_the_registry_makes_up_for_a_loss_that_no_start_can_notice() {
         ];
         holds(seed, &faults).contains_key("undetectable losses")
     };
-    let seed = (0..200).find(|seed| is_hit(*seed)).expect("no promise is ever broken");
-    eprintln!("the search can begin at seed {seed}");
+    assert!((0..200).any(is_hit), "no promise is ever broken");
 }
 
 #[test]
