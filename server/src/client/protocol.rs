@@ -17,6 +17,9 @@ pub trait Protocol {
     /// The session has dealt with these [signals](super::signal). An error closes it.
     fn signalled(&mut self, session: &mut Session, bits: u8) -> Result<(), CloseReason>;
 
+    /// The session is about to send a PING.
+    fn pinging(&mut self);
+
     /// The connection ends. The session removes its subscriptions afterwards.
     fn ended(&mut self, session: &Session, reason: CloseReason);
 }

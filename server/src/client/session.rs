@@ -481,6 +481,7 @@ impl Session {
 
     /// Sends a PING to measure the round trip and to see whether it lives.
     pub fn ping(&mut self, now: i64) {
+        self.with_other(|other, _| other.pinging());
         self.pings_out += 1;
         self.ping_sent = now;
         self.send(|out| out.extend_from_slice(b"PING\r\n"));

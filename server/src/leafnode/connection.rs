@@ -71,6 +71,8 @@ pub struct Connection {
     untold: Option<Place>,
     /// It comes from [`Stop::Crowded`].
     has_waited: bool,
+    /// PINGs that were sent before it joined.
+    early_pings: usize,
     /// The last that either side gave.
     refusal: Option<Refusal>,
 }
@@ -108,6 +110,13 @@ impl Protocol for Connection {
         Err(CloseReason::ClientClosed)
     }
 
+    fn pinging(&mut self) {
+        match &self.joined {
+            Some(joined) => joined.link.pinged.lock().push_back(None),
+            None => self.early_pings += 1,
+        }
+    }
+
     fn ended(&mut self, session: &Session, reason: CloseReason) {
         if let Some(joined) = self.joined.take() {
             interest::leave(&joined.account, &joined.link);
@@ -125,7 +134,15 @@ impl Connection {
     /// Behind the handshake.
     pub fn new(side: Side, compression: Compression) -> Self {
         let (hello, untold) = (Some((side, compression)), Some(Place::default()));
-        Self { hello, joined: None, dialed: None, untold, has_waited: false, refusal: None }
+        Self {
+            hello,
+            joined: None,
+            dialed: None,
+            untold,
+            has_waited: false,
+            early_pings: 0,
+            refusal: None,
+        }
     }
 
     /// Binds the session to its account, unless that was done.
@@ -176,6 +193,8 @@ impl Connection {
         link.border.shares_jetstream = default_domain.is_some_and(String::is_empty);
         link.border.separate(&options.jetstream.domain, &link.domain, server.is_system(&account));
         link.border.own_probes = interest::own_probes(&server);
+        // With the one below, of which the session cannot tell while it is in here.
+        link.pinged.get_mut().resize_with(self.early_pings + 1, || None);
         let link = Arc::new(link);
         interest::join(&server, &account, &link)?;
         let (label, name) = (session.client.label(), &account.name);

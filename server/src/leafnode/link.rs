@@ -41,8 +41,8 @@ pub struct Link {
     pub max_payload: usize,
     /// The log knows that such a message was left out.
     pub told_too_large: AtomicBool,
-    /// Who waits for a PONG, in the order of their PINGs: one for each hand-over.
-    pub pinged: Mutex<VecDeque<oneshot::Sender<()>>>,
+    /// The PINGs that are not answered, oldest first, with the hand-over that waits for each.
+    pub pinged: Mutex<VecDeque<Option<oneshot::Sender<()>>>>,
 }
 
 impl Link {
@@ -66,7 +66,7 @@ impl Link {
     pub fn round_trip(&self) -> oneshot::Receiver<()> {
         let (tx, rx) = oneshot::channel();
         let mut pinged = self.pinged.lock();
-        pinged.push_back(tx);
+        pinged.push_back(Some(tx));
         self.say(|out| out.extend_from_slice(b"PING\r\n"));
         rx
     }

@@ -130,19 +130,40 @@ async fn a_leader_that_hands_over_takes_what_a_hub_has_under_way() {
     create(&below, "edge", json!({ "name": "S", "subjects": ["s.*.>"], "num_replicas": 3 })).await;
     ask(&below, "s.a.b", Value::Null, |_| true).await;
     let leader = |info: &Value| (0..3).find(|n| info["cluster"]["leader"] == format!("n{}", n + 1));
-    let login = "CONNECT {\"name\":\"hub\",\"is_hub\":true}\r\nLS+ acks\r\nPONG\r\nPING\r\n";
-    let mut links: Vec<_> = ports.iter().map(|port| Raw::say(*port, login)).collect();
-    links.iter_mut().for_each(|link| drop(link.until("PONG")));
-    let old = leader(&stream(&below, |info| leader(info).is_some()).await).unwrap();
-    below.publish_with_reply("$JS.API.STREAM.LEADER.STEPDOWN.S", "done", "".into()).await.unwrap();
-    links[old].until("LS- s.*.>");
-    links[old].until("PING");
-    links[old].0.get_mut().write_all(b"LMSG s.a.b acks 0\r\n\r\nPONG\r\n").unwrap();
-    links[old].until("\"seq\":");
-    let new =
-        leader(&stream(&below, |info| leader(info).is_some_and(|at| at != old)).await).unwrap();
-    links[new].until("LS+ s.*.>");
-    let third = &mut links[3 - old - new];
-    third.0.get_mut().write_all(b"PING\r\n").unwrap();
-    assert!(!third.until("PONG").contains("s.*.>"), "a gate asks the hub for a second copy");
+    let login = "CONNECT {\"name\":\"hub\",\"is_hub\":true}\r\nLS+ acks\r\nPING\r\n";
+    let say = |link: &mut Raw, text: &str| {
+        link.0.get_mut().write_all(format!("{text}PING\r\n").as_bytes()).unwrap();
+        link.until("PONG")
+    };
+    for _ in 0..20 {
+        let begun = Instant::now();
+        let mut links: Vec<_> = ports.iter().map(|port| Raw::say(*port, login)).collect();
+        links.iter_mut().for_each(|link| drop(link.until("PONG")));
+        let old = leader(&stream(&below, |info| leader(info).is_some()).await).unwrap();
+        below
+            .publish_with_reply("$JS.API.STREAM.LEADER.STEPDOWN.S", "done", "".into())
+            .await
+            .unwrap();
+        links[old].until("LS- s.*.>");
+        links[old].until("PING");
+        // This answers the PING of the login, and the leader goes on waiting.
+        say(&mut links[old], "PONG\r\n");
+        for _ in 0..20 {
+            stream(&below, |_| true).await;
+        }
+        let told = say(&mut links[(old + 1) % 3], "");
+        let answer = say(&mut links[old], "LMSG s.a.b acks 0\r\n\r\nPONG\r\n");
+        // A hub is not waited for any longer: on a machine that stalled, the round shows nothing.
+        let counts = begun.elapsed() < Duration::from_secs(2);
+        let info = stream(&below, |info| leader(info).is_some_and(|at| at != old)).await;
+        if counts {
+            assert!(!told.contains("s.*.>"), "the hub is asked for a second copy");
+            if !answer.contains("\"seq\":") {
+                links[old].until("\"seq\":");
+            }
+            links[leader(&info).unwrap()].until("LS+ s.*.>");
+            return;
+        }
+    }
+    panic!("each round stalled");
 }
