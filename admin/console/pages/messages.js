@@ -180,14 +180,14 @@ function Message({ first, account, stream, onGone }) {
   const again = () => {
     letter.value = { account, subject: message.subject,
       // With its Nats-Msg-Id the stream would drop it as a duplicate.
-      headers: (message.headers ?? []).filter(([name]) => !name.startsWith("Nats-"))
+      headers: (message.headers ?? []).filter(([name]) => name === "Nats-TTL" || !name.startsWith("Nats-"))
         .map(([name, value]) => `${name}: ${value}`).join("\n"),
       text: message.text ?? "" };
     refine({ tab: "publish" });
   };
   const republish = () => ask({
     title: `Publish message ${whole(message.seq)} again?`,
-    body: "Every consumer and subscriber of its subject gets it once more, without its Nats- headers.",
+    body: `Every consumer and subscriber of ${message.subject} gets it once more. Of its Nats- headers only the TTL stays.`,
     keep: "Cancel", yes: "Republish",
     onYes: async () => {
       const { ack } = await call("POST", `${address}/actions/republish`, { body: {} });

@@ -181,11 +181,25 @@ struct Republish {
 pub async fn republish(call: Call) -> Outcome {
     let Republish { subject } = call.body()?;
     let (account, stream) = (&call.params[0], &call.params[1]);
+    may_enter(&call, account)?;
     let Stored { seq, message: old, .. } = of_path(&call).await?;
     let subject = subject.unwrap_or_else(|| String::from_utf8_lossy(&old.subject).into_owned());
+    // Who configures a stream chooses the stored subject, and may lack the rights of the console.
+    if subject.starts_with('$') && !subject.starts_with("$KV.") {
+        return Err(Problem::invalid(format!(
+            "{subject:.200} begins with $, so a message to it could be a command to the server: \
+             name another subject"
+        )));
+    }
     let mut headers = headers(&old.headers);
+    if headers.iter().any(|(name, _)| name == "Nats-Marker-Reason" || name == "Nats-Schedule") {
+        return Err(Problem::invalid(format!(
+            "Message {seq} is a delete marker or a schedule, and a copy would be a plain \
+             message: publish a new one"
+        )));
+    }
     // Orders to the server would have it dropped as a duplicate, refused, or purge the stream again.
-    headers.retain(|(name, _)| !name.starts_with("Nats-"));
+    headers.retain(|(name, _)| name == "Nats-TTL" || !name.starts_with("Nats-"));
     let send = Outgoing { subject, headers, ..Outgoing::default() };
     let message = Message { payload: old.payload, ..send.message()? };
     if call.is_rehearsal() {

@@ -270,6 +270,26 @@ async fn what_workers_never_got_is_named_and_published_again() {
 }
 
 #[tokio::test]
+async fn a_republished_message_keeps_its_ttl_and_is_no_command() {
+    let (server, operator) = start();
+    let client = connect(&server).await;
+    create(&operator, "S", json!({ "allow_msg_ttl": true }));
+    let transform = json!({ "src": "T", "dest": "$JS.API.STREAM.PURGE.S" });
+    create(&operator, "T", json!({ "subjects": ["T"], "subject_transform": transform }));
+    publish(&client, "S", &[("Nats-TTL", "1h")], "").await;
+    publish(&client, "S", &[("Nats-Marker-Reason", "MaxAge")], "").await;
+    publish(&client, "T", &[], "").await;
+    let again = |message| {
+        operator
+            .post(&format!("/accounts/$G/streams/{message}/actions/republish"), json!({}))
+            .status
+    };
+    assert_eq!(["T/messages/1", "S/messages/2", "S/messages/1"].map(again), [400, 400, 200]);
+    let copy = operator.get("/accounts/$G/streams/S/messages/3");
+    assert_eq!(copy["headers"], json!([["Nats-TTL", "1h"]]));
+}
+
+#[tokio::test]
 async fn a_pinned_worker_is_let_go() {
     let (server, operator) = start();
     let (client, path) = (connect(&server).await, "/accounts/$G/streams/J/consumers/c");
