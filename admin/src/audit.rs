@@ -48,23 +48,22 @@ pub struct Audit {
 #[derive(Debug, Default)]
 struct Copies {
     entries: VecDeque<Value>,
-    /// Number and time of the last one of each server.
-    last: HashMap<String, (u64, String)>,
+    /// The last one of each server.
+    last: HashMap<String, Value>,
 }
 
 impl Copies {
-    /// Takes an entry in unless it came before. Numbers begin anew on a server that lost its disk
-    /// and clocks go back, so it is new if either has grown.
-    fn add(&mut self, entry: &Value) -> bool {
-        let [node, at] = ["node", "at"].map(|key| entry[key].as_str().unwrap_or_default());
-        let id = entry["id"].as_u64().unwrap_or_default();
-        let last = self.last.entry(node.to_owned()).or_default();
-        let is_new = id > last.0 || at > last.1.as_str();
-        if is_new {
-            *last = (id, at.to_owned());
-            push(&mut self.entries, entry.clone());
-        }
-        is_new
+    fn add(&mut self, entry: Value) {
+        self.last.insert(entry["node"].to_string(), entry.clone());
+        push(&mut self.entries, entry);
+    }
+
+    /// Those of a server's entries that follow the last one known. Their order tells, since numbers
+    /// begin anew after a lost disk and clocks go back.
+    fn unknown<'a>(&self, theirs: &'a [Value]) -> &'a [Value] {
+        let last = theirs.first().and_then(|entry| self.last.get(&entry["node"].to_string()));
+        let is_last = |e: &Value| last.is_some_and(|l| l["id"] == e["id"] && l["at"] == e["at"]);
+        theirs.rsplit(is_last).next().unwrap_or_default()
     }
 }
 
@@ -75,7 +74,7 @@ impl Audit {
         let copies_file = directory.map(|d| d.join("audit-copies.ndjson"));
         let (mut entries, mut copies) = (VecDeque::new(), Copies::default());
         read(file.as_deref()).for_each(|entry| push(&mut entries, entry));
-        read(copies_file.as_deref()).for_each(|entry| _ = copies.add(&entry));
+        read(copies_file.as_deref()).for_each(|entry| copies.add(entry));
         let last = entries.back().and_then(|e| e["id"].as_u64()).unwrap_or_default();
         let (entries, copies) = (Mutex::new((last, entries)), Mutex::new(copies));
         Self { entries, file, copies, copies_file, news: watch::Sender::new(last) }
@@ -112,8 +111,9 @@ impl Audit {
     /// Keeps entries of another server, which come oldest first and may come again.
     pub fn keep(&self, theirs: &[Value]) {
         let mut copies = self.copies.lock();
-        let new: Vec<Value> = theirs.iter().filter(|entry| copies.add(entry)).cloned().collect();
-        write(self.copies_file.as_deref(), &new);
+        let new = copies.unknown(theirs);
+        write(self.copies_file.as_deref(), new);
+        new.iter().for_each(|entry| copies.add(entry.clone()));
     }
 
     /// The last entries of other servers.
@@ -183,17 +183,12 @@ mod tests {
 
     #[test]
     fn a_copy_is_kept_once_also_after_a_lost_disk_or_a_clock_that_went_back() {
-        let mut copies = Copies::default();
-        let told = [
-            ("a", 1, "5"),
-            ("a", 1, "5"),
-            ("b", 1, "5"),
-            ("a", 2, "3"),
-            ("a", 1, "9"),
-            ("a", 1, "9"),
-        ];
-        let kept =
-            told.map(|(node, id, at)| copies.add(&json!({ "node": node, "id": id, "at": at })));
-        assert_eq!(kept, [true, false, true, true, true, false]);
+        let audit = Audit::open(None);
+        let all = [("a", 1, 5), ("a", 2, 3), ("b", 1, 5), ("a", 1, 9)]
+            .map(|(node, id, at)| json!({ "node": node, "id": id, "at": at }));
+        for batch in [0..1, 0..2, 2..3, 0..2, 3..4, 3..4] {
+            audit.keep(&all[batch]);
+        }
+        assert_eq!(audit.copies(), all);
     }
 }

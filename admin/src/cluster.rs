@@ -203,17 +203,22 @@ impl Plane {
     /// Gives the other servers copies of its audit entries, until it is dropped. One that was away
     /// or is new gets those that are still in memory.
     pub async fn share_audit(self: Arc<Self>) {
-        let (mut news, mut servers, mut shared) = (self.audit.news(), Vec::new(), 0);
+        // The last entry that each has taken, by its id, which is new with every start.
+        let (mut news, mut taken) = (self.audit.news(), BTreeMap::<String, u64>::new());
         loop {
-            let ids: Vec<Value> = self.control.nodes().iter().map(|n| n["id"].clone()).collect();
-            if ids != servers {
-                (servers, shared) = (ids, 0);
-            }
-            let entries = api::metrics::with_nodes([(self.name.clone(), self.audit.since(shared))]);
-            if let Some(last) = entries.last().and_then(|entry| entry["id"].as_u64())
-                && self.ask_others::<bool>(&Question::KeepAudit(entries)).await.1.is_empty()
-            {
-                shared = last;
+            let before = std::mem::take(&mut taken);
+            for node in self.control.nodes().iter().skip(1).filter(|n| n["state"] != "gone") {
+                let (id, name) =
+                    (node["id"].to_string(), node["name"].as_str().unwrap_or_default());
+                let mut upto = before.get(&id).copied().unwrap_or_default();
+                let new = api::metrics::with_nodes([(self.name.clone(), self.audit.since(upto))]);
+                if let Some(last) = new.last().and_then(|entry| entry["id"].as_u64()) {
+                    let question = encode(&Question::KeepAudit(new));
+                    if self.control.ask_peer(name, question, GATHER).await.is_some() {
+                        upto = last;
+                    }
+                }
+                taken.insert(id, upto);
             }
             let _ = tokio::time::timeout(SHARE_AGAIN, news.changed()).await;
         }
