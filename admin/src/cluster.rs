@@ -8,6 +8,7 @@ use crate::control::StreamFacts;
 use crate::http::{Reply, Request, header};
 use crate::plane::Plane;
 use crate::problem::{Kind, Problem};
+use crate::reset;
 use crate::session::{Session, Who};
 use crate::state::State;
 use crate::time::now;
@@ -62,8 +63,8 @@ pub(crate) enum Question {
     Apply(u64),
     /// Whether this is the digest of its set-up token.
     Setup([u8; 32]),
-    /// Uses up the token of `gust admin reset-password` with this digest, if it has that.
-    Reset([u8; 32]),
+    /// Whether it has the token of `gust admin reset-password` with this digest; `spend` uses it up.
+    Reset { digest: [u8; 32], spend: bool },
     /// Serves a request that was admitted where it arrived.
     Request(Box<Forwarded>),
 }
@@ -144,9 +145,11 @@ impl Plane {
             Question::Setup(digest) => {
                 encode(&(self.setup().and_then(|t| crate::session::digest(&t)) == Some(*digest)))
             }
-            Question::Reset(digest) => {
+            Question::Reset { digest, spend } => {
                 let directory = self.terms.directory.as_ref();
-                encode(&directory.is_some_and(|d| crate::reset::redeem(d, *digest)))
+                encode(&directory.is_some_and(|d| {
+                    reset::is_valid(d, *digest) && (!spend || reset::spend(d).is_ok())
+                }))
             }
             Question::Request(_) => Bytes::new(),
         }

@@ -27,10 +27,15 @@ pub fn issue(directory: &Path) -> io::Result<String> {
     Ok(token)
 }
 
-/// Uses up the token with this digest. False: there is none, or its time is over.
-pub(crate) fn redeem(directory: &Path, digest: [u8; 32]) -> bool {
-    let path = directory.join(FILE);
-    let issued = serde_json::from_slice::<([u8; 32], i64)>(&fs::read(&path).unwrap_or_default());
+/// Whether there is a token with this digest, and its time is not over.
+pub(crate) fn is_valid(directory: &Path, digest: [u8; 32]) -> bool {
+    let text = fs::read(directory.join(FILE)).unwrap_or_default();
+    let issued = serde_json::from_slice::<([u8; 32], i64)>(&text);
     issued.is_ok_and(|(known, until)| known == digest && now() < until)
-        && fs::remove_file(&path).and_then(|()| File::open(directory)?.sync_all()).is_ok()
+}
+
+/// Uses the token up, durably. Fails if somebody else has.
+pub(crate) fn spend(directory: &Path) -> io::Result<()> {
+    fs::remove_file(directory.join(FILE))?;
+    File::open(directory)?.sync_all()
 }

@@ -173,16 +173,12 @@ pub async fn set_up(call: Call) -> Outcome {
 /// Sets the password of a user, or makes an admin of a new name, for a token of [`crate::reset`].
 async fn reset(call: &Call, token: &str, name: String, password: String) -> Outcome {
     let plane = &call.plane;
-    // A password that is too short does not cost the token.
-    acceptable(&name, &password)?;
-    let asked = Question::Reset(digest(token).unwrap_or_default());
-    if !plane.ask_all::<bool>(asked).await.0.iter().any(|(_, was_its)| *was_its) {
-        let detail = "There is a user already, and this token is unknown, used or too old. Log \
-                      in, or get a new one with gust admin reset-password";
-        return Err(Problem::new(Kind::Prerequisite, detail));
-    }
+    present(call, token, false).await?;
+    // Neither a name or password that will not do nor a missing quorum costs the token.
     super::people::not_configured(call, &name)?;
     let hash = hashed(call, &name, password).await?;
+    plane.store.change(|_| Ok(())).await?;
+    present(call, token, true).await?;
     let change = |state: &mut State| match state.users.iter_mut().find(|u| u.name == name) {
         Some(user) => {
             user.password.clone_from(&hash);
@@ -200,12 +196,35 @@ async fn reset(call: &Call, token: &str, name: String, password: String) -> Outc
     Ok(begin(call, &who, &hash, 200).await)
 }
 
+/// Asks all servers for a token of [`crate::reset`]. Anybody can cause that, so who fails waits.
+async fn present(call: &Call, token: &str, spend: bool) -> Result<(), Problem> {
+    let (plane, address) = (&call.plane, call.request.peer.ip());
+    // Not the key of log-ins: who is locked out has failed at those.
+    let key = format!("reset {address}");
+    if let wait @ 1.. = plane.attempts.wait(&[&key], now()) {
+        let detail = format!("Too many wrong tokens; try again in {wait} s");
+        return Err(Problem::new(Kind::TooManyRequests, detail).retry_after(wait));
+    }
+    // Counted first, so that many at once do not all get through.
+    plane.attempts.failed(&[&key], now());
+    let asked = Question::Reset { digest: digest(token).unwrap_or_default(), spend };
+    if plane.ask_all::<bool>(asked).await.0.iter().any(|(_, is_its)| *is_its) {
+        plane.attempts.succeeded(&[&key]);
+        return Ok(());
+    }
+    tracing::warn!("{address} - Console refused a token to reset a password");
+    let detail = "There is a user already, and this token is unknown, used or too old. Log in, or \
+                  get a new one with gust admin reset-password";
+    Err(Problem::new(Kind::Prerequisite, detail))
+}
+
 fn admin(name: &str, password: String) -> User {
     let name = name.to_owned();
     User { name, password, role: Role::Admin, may_read_payload: true, created: now() }
 }
 
-fn acceptable(name: &str, password: &str) -> Result<(), Problem> {
+/// The hash of a new password, if name and password will do.
+pub async fn hashed(call: &Call, name: &str, password: String) -> Result<String, Problem> {
     if name.is_empty() || name.len() > 64 || name.chars().any(char::is_control) {
         return Err(Problem::invalid("username needs 1 to 64 characters"));
     }
@@ -213,12 +232,6 @@ fn acceptable(name: &str, password: &str) -> Result<(), Problem> {
     if !(10..=72).contains(&password.len()) {
         return Err(Problem::invalid("password needs 10 to 72 bytes"));
     }
-    Ok(())
-}
-
-/// The hash of a new password, if name and password will do.
-pub async fn hashed(call: &Call, name: &str, password: String) -> Result<String, Problem> {
-    acceptable(name, &password)?;
     let _turn = call.plane.checking.acquire().await;
     let hashing = tokio::task::spawn_blocking(move || users::hash(&password));
     let hash = hashing.await.unwrap_or_else(|e| Err(e.to_string()));

@@ -137,4 +137,5 @@ fn who_can_write_to_a_store_resets_one_password() {
     let issued: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
     std::fs::write(&file, json!([issued[0], 1]).to_string()).unwrap();
     assert_eq!(reset(&old, "eve", new).problem(), "prerequisite", "its time is over");
+    assert!((0..12).any(|_| reset("a guess", "eve", new).status == 429));
 }
