@@ -346,6 +346,11 @@ impl Runner {
             News::Found(peer, Found::Founded { cluster }) if !is_ours(js, &cluster) => {
                 fx.push(Effect::Stranger { peer, cluster });
             }
+            News::Found(from, found @ Found::Founded { .. }) => {
+                // Who tells of a cluster has to be missed when it goes.
+                self.look(js, clock::now(), fx);
+                self.founding.heard(from, found, clock::now(), fx);
+            }
             News::Found(from, found) => self.founding.heard(from, found, clock::now(), fx),
             News::Join(from, Join::Ask(node)) if self.peers.contains_key(&from) => {
                 self.admit(&node)
@@ -425,8 +430,12 @@ impl Runner {
         if now - self.asked >= ASK {
             self.asked = now;
             self.set_first_level(js);
-            if self.server.routes.mesh().is_complete() {
-                self.founding.doubt(now, fx);
+            if self.founding.cluster().is_some() && self.server.routes.mesh().is_complete() {
+                let names = self.peers.values().map(|p| p.about().name().to_owned()).collect();
+                self.founding.doubt(&names, now, fx);
+                if self.founding.cluster().is_none() {
+                    tracing::warn!("JetStream: all servers have empty stores now: founding anew");
+                }
             }
             match self.founding.cluster() {
                 Some(_) => self.ask(js),
@@ -456,7 +465,8 @@ impl Runner {
         // Who has a replica already founds no other cluster, also if it has forgotten which its own is.
         let here = Here { servers, stores: js.assets.replica() == 0 };
         self.founding.change(here, now, fx);
-        for node in up.keys().filter(|node| !self.peers.contains_key(*node)) {
+        for (node, peer) in up.iter().filter(|(node, _)| !self.peers.contains_key(*node)) {
+            self.founding.meet(peer.about().name());
             self.founding.joined(*node, now, fx);
         }
         let left: Vec<NodeId> =

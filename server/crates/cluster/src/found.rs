@@ -12,8 +12,8 @@
 //! the missing one may be in a cluster already, and have data.
 //!
 //! A server with an empty store that hears of a cluster waits to be let in, and founds no other.
-//! It forgets that cluster when all servers that anybody names are there and none of them belongs
-//! to it ([`Founding::doubt`]): it has met the last server of one that was being taken down.
+//! It forgets that cluster when all servers that anybody names or has met are there with empty
+//! stores ([`Founding::doubt`]): it has met the last server of one that was being taken down.
 //!
 //! Limits: a server is remembered while it is connected, a cluster has at most
 //! [`MOST_MEMBERS`] founders.
@@ -177,6 +177,9 @@ pub struct Founding {
     kept: Promise,
     /// Connected servers; `None`: nothing was heard yet, or that it is in a cluster.
     peers: BTreeMap<NodeId, Option<Here>>,
+    /// Names of the servers it was connected to while it had no replica. `None`: it heard of its
+    /// cluster before this start, and does not know from whom.
+    met: Option<BTreeSet<String>>,
     attempt: Option<Attempt>,
     /// The highest number of a round that was heard of.
     highest: u64,
@@ -214,6 +217,7 @@ impl Founding {
         Self {
             me,
             here,
+            met: kept.cluster().is_none().then(BTreeSet::new),
             kept,
             peers: BTreeMap::new(),
             attempt: None,
@@ -263,10 +267,22 @@ impl Founding {
         }
     }
 
-    /// To be called now and then while every route leads to a connected server. One that has only
-    /// heard of its cluster tells the others that it is in none, and forgets it when all say so.
-    pub fn doubt(&mut self, now: i64, out: &mut Vec<Effect>) {
+    /// A server of this name is connected.
+    pub fn meet(&mut self, name: &str) {
+        if let Some(met) = self.met.as_mut().filter(|_| self.here.stores) {
+            met.insert(name.to_owned());
+        }
+    }
+
+    /// To be called now and then while every route leads to a connected server, with the `names` of
+    /// those. One that has only heard of its cluster, and misses nobody who may belong to it, tells
+    /// the others that it is in none, and forgets it when all say so.
+    pub fn doubt(&mut self, names: &BTreeSet<String>, now: i64, out: &mut Vec<Effect>) {
         let Some(cluster) = self.cluster().filter(|_| self.is_outside()) else { return };
+        let are_back = self.met.as_ref().is_some_and(|met| met.is_subset(names));
+        if !are_back || self.peers.len() + 1 < cluster.members.len() {
+            return;
+        }
         let is_empty = |(peer, here): (&NodeId, &Option<Here>)| {
             here.is_some_and(|here| here.stores) && !cluster.members.contains(peer)
         };

@@ -387,9 +387,9 @@ fn a_cluster_is_forgotten_only_if_nobody_here_belongs_to_it() {
         server.heard([2; 16], Found::Here(here), 0, out);
         server.heard([2; 16], founded(founder), 0, out);
         server.heard([2; 16], word, 0, out);
-        server.doubt(DOUBT - 1, out);
+        server.doubt(&BTreeSet::new(), DOUBT - 1, out);
         assert!(server.cluster().is_some());
-        server.doubt(DOUBT, out);
+        server.doubt(&BTreeSet::new(), DOUBT, out);
         server.cluster().is_none()
     };
     let member = Here { stores: false, ..here };
@@ -400,4 +400,29 @@ fn a_cluster_is_forgotten_only_if_nobody_here_belongs_to_it() {
     assert!(!forgets(9, here, Found::Here(member)), "the other has a replica");
     assert!(!forgets(9, here, founded(9)), "the other is in the cluster");
     assert!(!forgets(9, here, Found::Here(Here { servers: 3, ..here })), "one is missing");
+}
+
+#[test]
+fn empty_seeds_wait_for_a_member_that_their_routes_do_not_name() {
+    let here = Here { servers: 2, stores: true };
+    let doubts = |founders: u8, met: &str, restarts: bool| {
+        let cluster =
+            Cluster { id: [3; 16], members: (0..founders).map(|n| [9 + n; 16]).collect() };
+        let (mut server, out) =
+            (Founding::new([1; 16], here, Promise::default(), 7), &mut Vec::new());
+        server.meet(met);
+        server.heard([9; 16], Found::Founded { cluster }, 0, out);
+        if restarts {
+            server = Founding::new([1; 16], here, server.kept, 7);
+        }
+        server.joined([2; 16], 0, out);
+        server.heard([2; 16], Found::Here(here), 0, out);
+        out.clear();
+        server.doubt(&["seed".to_owned()].into(), DOUBT, out);
+        !out.is_empty()
+    };
+    assert!(doubts(2, "seed", false));
+    assert!(!doubts(3, "seed", false), "there were more founders");
+    assert!(!doubts(2, "member", false), "it may only be restarting");
+    assert!(!doubts(2, "seed", true), "it does not know whom it met");
 }
