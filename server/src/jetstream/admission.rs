@@ -101,6 +101,8 @@ fn directory(root: &Path) -> u64 {
 pub struct Admission {
     /// It is not known yet whether this one is taken, see `watch/probation.rs`.
     pub on_probation: AtomicBool,
+    /// Why that may last: requests are refused with it instead of waiting.
+    pub suspected: Mutex<Option<String>>,
     ledger: Mutex<Ledger>,
     directory: u64,
     /// What is on disk, since when, and the records that the log had then. Held while writing.
@@ -126,6 +128,7 @@ impl Admission {
         let new = Self {
             directory,
             on_probation: false.into(),
+            suspected: Mutex::default(),
             ledger: ledger.into(),
             written,
             told,

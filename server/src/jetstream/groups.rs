@@ -51,7 +51,7 @@ pub fn of_stream(
     let replicas = by_name(listed.map(|(on, (id, lag))| {
         let (info, pending) = (peer(server, js, on, lag), !asset.members.contains(&id));
         let counts = followers.iter().all(|f| f.replica != id || f.counts);
-        PeerInfo { pending, current: info.current && counts && !pending, ..info }
+        PeerInfo { pending, current: info.current && counts && !pending && leader > 0, ..info }
     }));
     let since = js.cluster.as_ref().and_then(|cluster| cluster.led_since(group));
     ClusterInfo {

@@ -281,13 +281,20 @@ impl Shard {
 
     #[cold]
     fn hold(&self, account: &Arc<AccountState>, mail: StreamMail) {
-        if let Some((held, bytes)) = self.streams.held.borrow_mut().as_mut().filter(|h| h.1 < HELD)
+        let is_suspected = self.server.jetstream.get().is_some_and(|js| {
+            js.cluster.as_ref().is_some_and(|c| c.admission.suspected.lock().is_some())
+        });
+        if !is_suspected
+            && let Some((held, bytes)) =
+                self.streams.held.borrow_mut().as_mut().filter(|h| h.1 < HELD)
         {
             *bytes += mail.size();
             return held.push(mail);
         }
         if !mail.reply.is_empty() {
-            let refusal = Message::new(&mail.reply, b"", gust_node::TOO_MANY, b"");
+            let status: &[u8] =
+                if is_suspected { b"NATS/1.0 503\r\n\r\n" } else { gust_node::TOO_MANY };
+            let refusal = Message::new(&mail.reply, b"", status, b"");
             self.publish(account, &mail.reply, &refusal, b"");
         }
     }

@@ -275,9 +275,12 @@ async fn a_server_without_jetstream_passes_requests_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_replica_describes_its_stream_and_names_no_leader() {
-    let Site { mut cluster, user, .. } = Site::start(3, "").await;
-    filled(&user, "S", json!({ "num_replicas": 3 })).await;
-    eventually(async || get(&cluster.servers[0], "/jsz"), |jsz| jsz["messages"] == 1).await;
+    let site = Site::start(3, "").await;
+    create(&site.user, "S", json!({ "num_replicas": 3 })).await;
+    // An election would leave an entry that is not committed.
+    lead(&site, "S", "n1").await;
+    let Site { mut cluster, user, .. } = site;
+    store(&user, "S.x", "1").await;
     cluster.servers[1..].iter_mut().for_each(|s| s.kill().unwrap());
     let info = async || ask(&user, "STREAM.INFO.S", json!({})).await.unwrap_or_default();
     eventually(info, |i| {
@@ -290,6 +293,10 @@ async fn the_last_replica_describes_its_stream_and_names_no_leader() {
         until(|| last.log(), || last.get("/healthz").unwrap().0 == 503);
     }
     assert!((1..50).contains(&last.log().matches("Healthcheck failed").count()));
+    cluster.servers[0].kill_and_restart().unwrap();
+    let user = login(&cluster.servers[0], "a").await;
+    let after = ask(&user, "STREAM.INFO.S", json!({})).await.unwrap_or_default();
+    assert_ne!(after["state"]["messages"], 0, "it has gone back: {after}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

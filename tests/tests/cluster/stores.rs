@@ -208,9 +208,13 @@ async fn new_servers_that_met_the_last_of_an_old_cluster_found_their_own() {
 /// Waits until a server gives this reason not to serve the stream `OWN`, and sees that it does not.
 async fn holds_back(server: &Server, why: &str) {
     eventually(async || get(server, "/doctorz"), |report| report.to_string().contains(why)).await;
-    let request = async_nats::Request::new().timeout(Some(Duration::from_secs(1)));
-    let ack = login(server, "a").await.send_request("OWN.x", request).await;
-    assert!(ack.is_err(), "{ack:?}");
+    let user = login(server, "a").await;
+    let ack = user.request("OWN.x", "".into()).await;
+    assert_eq!(ack.unwrap_err().kind(), async_nats::RequestErrorKind::NoResponders);
+    let info = async || {
+        crate::registry::ask(&user, "STREAM.INFO.OWN", json!({})).await.unwrap_or_default()
+    };
+    eventually(info, |answer| answer["error"].to_string().contains(why)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -229,7 +233,7 @@ async fn a_copy_waits_for_the_cluster_and_the_original_does_not() {
     third.launch().unwrap();
     holds_back(third, "copied or restored").await;
     first.launch().unwrap();
-    assert!(store(&login(third, "a").await, "OWN.x", "3").await > 2);
+    assert_eq!(store(&login(third, "a").await, "OWN.x", "3").await, 3);
     // Like the clone of a machine, this one has no sign of a copy in its files.
     let mut args = third.args().to_vec();
     let listens = args.iter().position(|arg| arg == "--cluster").unwrap() + 1;

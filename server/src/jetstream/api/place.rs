@@ -117,6 +117,13 @@ impl Request {
         let begun = Instant::now();
         let assets = &self.js.assets;
         while self.js.is_on_probation() {
+            if let Some(why) =
+                self.js.cluster.as_ref().and_then(|c| c.admission.suspected.lock().clone())
+            {
+                let error = error::cluster_not_avail();
+                let description = format!("{}: {why}", error.description).into();
+                return Err(ApiError { description, ..error });
+            }
             if begun.elapsed() >= 2 * PATIENCE {
                 return Err(error::cluster_not_avail());
             }
@@ -138,7 +145,7 @@ impl Request {
                 }
             }
             if begun.elapsed() >= NO_QUORUM && self.lacks_quorum(e) {
-                return if self.is_told_without_leader(e) {
+                return if self.is_told_without_leader(e).await {
                     Ok(true)
                 } else {
                     Err(self.unserved(e))
@@ -159,20 +166,30 @@ impl Request {
             matches!(e, Endpoint::StreamDelete { .. } | Endpoint::StreamUpdate { .. });
         let all = match assets.find(&self.account.name, e.stream()).filter(|_| !is_for_registry) {
             Some(asset) => asset.holders(),
-            None => assets.read(|r| r.active().map(|s| s.replica).collect()),
+            None => {
+                let registry = assets.condition();
+                let others = registry.others.iter().filter(|o| o.votes).map(|o| o.id);
+                others.chain([registry.me]).take(registry.voters).collect()
+            }
         };
         !all.is_empty() && 2 * all.iter().filter(|s| present.contains(s)).count() <= all.len()
     }
 
     /// Clients ask for the info of a stream before they read it directly, so a replica without a
     /// quorum tells them what it has. What the server asks for itself must not be stale.
-    fn is_told_without_leader(&self, e: &Endpoint<'_>) -> bool {
+    async fn is_told_without_leader(&self, e: &Endpoint<'_>) -> bool {
         let assets = &self.js.assets;
         let is_here =
-            |a: Asset| a.is_on(assets.replica()) && !assets.read(|r| r.is_set_aside(a.group));
-        matches!(e, Endpoint::StreamInfo { .. })
-            && self.client.is_some()
-            && assets.find(&self.account.name, e.stream()).is_some_and(is_here)
+            |a: &Asset| a.is_on(assets.replica()) && !assets.read(|r| r.is_set_aside(a.group));
+        let Some(asset) = assets.find(&self.account.name, e.stream()).filter(is_here) else {
+            return false;
+        };
+        if !matches!(e, Endpoint::StreamInfo { .. }) || self.client.is_none() {
+            return false;
+        }
+        // Entries that are not known to be committed may have been shown before a restart.
+        let log = self.on_stream(asset.group, |m, _| m.condition()).await;
+        log.is_ok_and(|log| log.last > 0 && log.applied == log.last)
     }
 
     /// Where a new stream finds too few servers, waits for those that are about to join.

@@ -56,9 +56,11 @@ impl Probation {
             return false;
         }
         if js.assets.leader() == 0 {
-            if self.0.get_or_insert_with(Instant::now).elapsed() < PATIENCE
-                || suspicion(server, js).is_some()
-            {
+            if self.0.get_or_insert_with(Instant::now).elapsed() < PATIENCE {
+                return true;
+            }
+            if let Some(why) = suspicion(server, js) {
+                refuse(server, js, &why);
                 return true;
             }
             tracing::info!("JetStream: serving streams with one replica without a meta leader");
@@ -69,10 +71,24 @@ impl Probation {
     }
 }
 
+/// Nothing is kept for a wait without an end: it would be stored long after its sender gave up.
+fn refuse(server: &Server, js: &JetStream, why: &Finding) {
+    let Some(cluster) = &js.cluster else { return };
+    let text = format!("{}: {}; {}", server.name, why.what, why.remedy);
+    if cluster.admission.suspected.lock().replace(text.clone()).is_none() {
+        tracing::warn!("JetStream: {text}");
+        for shard in 0..server.shard_count() {
+            // Takes what is held in once more.
+            server.shard(shard).send_one(Mail::Call(Box::new(|s| s.hold_back(true))));
+        }
+    }
+}
+
 fn set(server: &Server, js: &JetStream, is_on: bool) {
     let Some(cluster) = &js.cluster else { return };
     for shard in 0..server.shard_count() {
         server.shard(shard).send_one(Mail::Call(Box::new(move |s| s.hold_back(is_on))));
     }
+    cluster.admission.suspected.lock().take();
     cluster.admission.on_probation.store(is_on, Relaxed);
 }
