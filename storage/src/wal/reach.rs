@@ -48,12 +48,18 @@ impl Wal {
     /// Notes in the file `path` how far the log is durable, for `WalOptions::reached` of the next
     /// open. With `always` each sync does so from now on, by one write to the page cache.
     pub fn note_reach(&mut self, path: &str, always: bool) {
-        let Ok(file) = self.disk.open(path, OpenMode::Create) else { return };
+        let dir = path.rsplit_once('/').map_or("", |(dir, _)| dir);
+        // A start of the log that nobody moves on would be missed once files are recycled.
+        let withdraw = || drop(self.disk.remove(path).and_then(|()| self.disk.sync_dir(dir)));
+        if !always && reach_of(&*self.disk, path).is_some_and(|(first, _)| first < Lsn::MAX) {
+            withdraw();
+        }
+        let Ok(file) = self.disk.open(path, OpenMode::Create) else { return withdraw() };
         let first = self.segments.front().filter(|_| always).map_or(Lsn::MAX, |s| s.first_lsn);
         let mut reach = Reach { file, first, frame: BytesMut::new(), synced_in: 0 };
         let _ = reach.write(self.durable);
         if always {
-            let _ = self.disk.sync_dir(path.rsplit_once('/').map_or("", |(dir, _)| dir));
+            let _ = self.disk.sync_dir(dir);
             self.reach = Some(reach);
         }
     }

@@ -68,10 +68,16 @@ impl RecoveryReport {
     }
 
     /// Forgets that the end is missing: the owner acknowledged what was not synced, and
-    /// a power cut may take that.
-    pub fn forgive_end(&mut self) {
-        let end = self.end_lsn;
-        self.gaps.retain(|g| g.to < end);
+    /// a power cut may take that. It takes no whole file, and nothing below `synced` or of what
+    /// the witness knows.
+    pub fn forgive_end(&mut self, synced: Lsn) {
+        use GapCause::{AllMissing, FileHeader, FileMissing};
+        let (end, synced) = (self.end_lsn, synced.max(self.known_below));
+        self.gaps.retain(|g| {
+            g.to < end
+                || g.from < synced
+                || matches!(g.cause, AllMissing | FileMissing | FileHeader)
+        });
     }
 
     /// Bytes of log that are missing at or above `from`, at most.

@@ -70,6 +70,11 @@ fn a_cluster_keeps_its_promises_and_recovers() {
         "seeds {failed:?} fail; for a short trace of one: GUST_SEED=n GUST_REDUCE=1 cargo test \
          -p gust-tests --test sim a_cluster"
     );
+    let excused = counters.get("undetectable losses").copied().unwrap_or(0);
+    assert!(
+        excused <= 1 + recoveries.len() as u64 / 1000,
+        "{excused} undetectable losses are no chance"
+    );
     let is_fair = recoveries.len() >= 30 && std::env::var_os("GUST_WITHOUT").is_none();
     for (what, least) in FLOORS.iter().filter(|_| is_fair) {
         let count = counters.get(what).copied().unwrap_or(0);

@@ -112,7 +112,11 @@ fn a_block_of_the_log_that_is_lost_is_caught() {
 
 /// Starts a node; with it comes what it says of damage. `id` is for a store without one.
 fn start(disk: &HostileDisk, id: [u8; 16]) -> Result<(Shell, Vec<String>), String> {
-    let settings = Settings {
+    Shell::start(settings(disk, id), Rng::new(1))
+}
+
+fn settings(disk: &HostileDisk, id: [u8; 16]) -> Settings {
+    Settings {
         clustered: false,
         stores: Arc::new(Stores::new(Arc::new(disk.clone()), String::new(), None)),
         wal: WalOptions::for_disk(1 << 20),
@@ -121,8 +125,7 @@ fn start(disk: &HostileDisk, id: [u8; 16]) -> Result<(Shell, Vec<String>), Strin
         node: id,
         name: String::new(),
         now: config::START,
-    };
-    Shell::start(settings, Rng::new(1))
+    }
 }
 
 /// Starts a node and ends it. What it says of damage.
@@ -148,6 +151,16 @@ fn a_log_that_is_gone_is_missed_though_no_stream_knows_of_it() {
     // That stands until somebody accepts it.
     let damage = visit(&disk, [1; 16]).unwrap();
     assert!(matches!(&damage[..], [one] if one == streams), "{damage:?}");
+}
+
+#[test]
+fn syncs_at_an_interval_do_not_excuse_a_log_that_is_gone() {
+    let disk = HostileDisk::new(1);
+    visit(&disk, [1; 16]).unwrap();
+    remove(&disk, LOG);
+    let lax = Settings { lax: true, ..settings(&disk, [1; 16]) };
+    let (_, damage) = Shell::start(lax, Rng::new(1)).unwrap();
+    assert!(damage.iter().any(|what| what.contains("may lack changes")), "{damage:?}");
 }
 
 #[test]

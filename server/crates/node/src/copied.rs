@@ -7,6 +7,7 @@
 
 use crate::assets::{AssetRecord, Replica};
 use crate::loss;
+use crate::room;
 use crate::store::{self, Stores, remove_tree};
 use bytes::BytesMut;
 use gust_cluster::view::{File, FileKind, Piece, ViewId, put_view};
@@ -132,6 +133,9 @@ impl Stores {
             let lost = copy.store().unreadable();
             if lost.is_empty() || !lost.iter().all(has) {
                 return Ok(!lost.is_empty());
+            }
+            if let Some(why) = room::lacks_for(copy.state().bytes, &self.disk.space()?) {
+                return Err(format!("it is damaged and has to be written anew: {why}").into());
             }
             remove_tree(&*self.disk, &new)?;
             let files =

@@ -138,7 +138,7 @@ pub fn open<A: Account>(
     tell(&report);
     if lax {
         let gaps = report.gaps.len();
-        report.forgive_end();
+        report.forgive_end(end.unwrap_or(0));
         r.is_doubtful = lost_power(&identity, machine) || report.gaps.len() < gaps;
     }
     let named: Vec<u64> = r.streams.values().filter_map(|found| found.id).collect();
