@@ -16,8 +16,7 @@ fail() { echo "build.sh: $*" >&2; exit 1; }
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 out=${RELEASE_DIR:-$target/packages}
 profile=${RELEASE_PROFILE:-dist}
-# The goal is missed on x86-64: what is left to optimise for size is on the way of every message.
-goal_bytes=16000000 max_bytes=19000000
+max_bytes=16000000
 
 needed=(rustup:rustup python3:python3-venv dpkg-deb:dpkg rpmbuild:rpm)
 for arch; do
@@ -66,7 +65,6 @@ for arch; do
     bytes=$(stat -c %s "$binary")
     [ "$profile" != dist ] || [ "$bytes" -le $max_bytes ] ||
         fail "$binary has $bytes bytes, $max_bytes are allowed: see what grew, or optimise a crate for size"
-    [ "$bytes" -le $goal_bytes ] || echo "build.sh: $binary has $bytes bytes, the goal is $goal_bytes" >&2
     python3 config/release/package.py "$binary" "$arch" "$out"
 done
 ls -l "$out"

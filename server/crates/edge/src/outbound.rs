@@ -229,6 +229,7 @@ impl Outbound {
     /// buffer if the caller has one; large payloads are then not copied. One of
     /// many that came at once may be `held`.
     /// Returns the outcome and the bytes now pending.
+    #[inline]
     pub fn push_message(
         &self,
         head: impl FnOnce(&mut Vec<u8>),
@@ -241,6 +242,7 @@ impl Outbound {
     }
 
     /// As [`Outbound::push_message`], with `end` behind the payload.
+    #[inline]
     pub fn push_parts(
         &self,
         head: impl FnOnce(&mut Vec<u8>),
@@ -256,7 +258,22 @@ impl Outbound {
         }
         let before = q.tail.len();
         head(&mut q.tail);
-        q.tail.extend_from_slice(headers);
+        self.push_body(&mut q, before, [headers, payload, end], shared, held)
+    }
+
+    /// What follows a head that began at `before`. Not generic, so that it is optimised for
+    /// speed whoever calls it.
+    fn push_body(
+        &self,
+        q: &mut Queue,
+        before: usize,
+        [headers, payload, end]: [&[u8]; 3],
+        shared: Option<&Bytes>,
+        held: bool,
+    ) -> (Pushed, usize) {
+        if !headers.is_empty() {
+            q.tail.extend_from_slice(headers);
+        }
         match shared {
             Some(owner) if payload.len() >= SHARE_FROM => {
                 q.bytes += q.tail.len() - before + payload.len() + end.len();
@@ -273,8 +290,7 @@ impl Outbound {
         }
         q.messages += 1;
         q.message_bytes += (headers.len() + payload.len()) as u64;
-        let pushed = self.after_push(&mut q, held);
-        (pushed, q.bytes)
+        (self.after_push(q, held), q.bytes)
     }
 
     #[inline]

@@ -48,53 +48,52 @@ impl Digits {
 /// (leading zeros kept, contract/core.md §1.4); use [`Digits`] for a number.
 /// `reply`: `None` leaves it out; `Some(b"")` leaves the two blanks that
 /// messages of the server's own in the system account show (§1.7).
-#[inline]
 pub fn msg_header(
-    out: &mut impl BufMut,
+    out: &mut Vec<u8>,
     subject: &[u8],
     sid: &[u8],
     reply: Option<&[u8]>,
     size: &[u8],
 ) {
-    out.put_slice(b"MSG ");
+    out.extend(*b"MSG ");
     put_address(out, subject, sid, reply);
     out.put_slice(size);
-    out.put_slice(CRLF);
+    out.extend(*b"\r\n");
 }
 
 /// Appends `HMSG <subject> <sid> [reply ]<header size> <total size>\r\n`; see
 /// [`msg_header`].
 pub fn hmsg_header(
-    out: &mut impl BufMut,
+    out: &mut Vec<u8>,
     subject: &[u8],
     sid: &[u8],
     reply: Option<&[u8]>,
     header_size: &[u8],
     total_size: &[u8],
 ) {
-    out.put_slice(b"HMSG ");
+    out.extend(*b"HMSG ");
     put_address(out, subject, sid, reply);
     out.put_slice(header_size);
-    out.put_u8(b' ');
+    out.push(b' ');
     out.put_slice(total_size);
-    out.put_slice(CRLF);
+    out.extend(*b"\r\n");
 }
 
 #[inline(always)]
-fn put_address(out: &mut impl BufMut, subject: &[u8], sid: &[u8], reply: Option<&[u8]>) {
+fn put_address(out: &mut Vec<u8>, subject: &[u8], sid: &[u8], reply: Option<&[u8]>) {
     out.put_slice(subject);
-    out.put_u8(b' ');
+    out.push(b' ');
     out.put_slice(sid);
-    out.put_u8(b' ');
+    out.push(b' ');
     if let Some(reply) = reply {
         out.put_slice(reply);
-        out.put_u8(b' ');
+        out.push(b' ');
     }
 }
 
 /// Appends the answer to a request nobody listens to: status 503 to the reply
 /// subject, naming the subject that had no responder (contract/core.md §1.7).
-pub fn no_responders(out: &mut impl BufMut, reply: &[u8], sid: &[u8], subject: &[u8]) {
+pub fn no_responders(out: &mut Vec<u8>, reply: &[u8], sid: &[u8], subject: &[u8]) {
     const HEAD: &[u8] = b"NATS/1.0 503\r\nNats-Subject: ";
     const TAIL: &[u8] = b"\r\n\r\n";
     let size = Digits::new((HEAD.len() + subject.len() + TAIL.len()) as u64);
