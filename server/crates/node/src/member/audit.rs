@@ -190,6 +190,12 @@ impl<A: Account> Member<A> {
 
     /// A tenth of a second has passed: a leader acts on what was found.
     pub(super) fn act_on_findings(&mut self, io: &mut Io<'_, A>) {
+        if let Some(leader) = self.leader().filter(|id| *id != self.group.node())
+            && !self.stream.store().unreadable().is_empty()
+        {
+            // A new leader has to know before somebody asks it to hand back.
+            self.report(io, leader);
+        }
         let Some(peers) = self.peers.as_mut().filter(|_| self.leading) else { return };
         peers
             .audit
@@ -201,6 +207,13 @@ impl<A: Account> Member<A> {
         if self.note_damage() && is_due {
             self.repair(io);
         }
+    }
+
+    /// Whether `member` is damaged and this leader is not: it would hand back at once, and nobody
+    /// lead for long enough to have it made anew.
+    pub(super) fn would_hand_back(&self, member: u64) -> bool {
+        let report = self.peers.as_ref().and_then(|peers| peers.audit.of(member));
+        report.is_some_and(|r| r.is_damaged) && self.stream.store().unreadable().is_empty()
     }
 
     /// Followers that could lead now and know of no damage.

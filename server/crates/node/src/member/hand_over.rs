@@ -44,11 +44,12 @@ enum Step {
 
 impl<A: Account> Member<A> {
     /// Has another replica lead: that of the server `to`, or with 0 the one that can do so
-    /// soonest. Nothing happens while that one lacks much: to be asked again until it leads.
+    /// soonest. Nothing happens while that one lacks much or is damaged: to be asked again until
+    /// it leads.
     pub fn hand_over(&mut self, to: u64) {
         let to = match to {
             0 => self.successor().or_else(|| self.group.successor()),
-            _ => Some(self.member_on(to)),
+            _ => Some(self.member_on(to)).filter(|to| !self.would_hand_back(*to)),
         };
         to.into_iter().for_each(|to| self.hand_over_to(to));
     }
