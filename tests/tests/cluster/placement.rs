@@ -68,8 +68,8 @@ async fn who_can_store_nothing_gets_no_new_streams() {
     fs::remove_dir_all(cluster.servers[lost].store.join("jetstream/wal")).unwrap();
     let c = cluster.client((lost + 1) % 3).await;
     let end = Instant::now() + DEADLINE;
-    // It is a moment until it knows.
-    while cluster.servers[lost].get("/healthz").unwrap().0 == 200 {
+    // It is a moment until it knows. Health can be red before that, for the new replica.
+    while !cluster.servers[lost].get("/healthz").unwrap().1.contains("nothing more is stored") {
         assert!(Instant::now() < end, "{}", cluster.servers[lost].log());
     }
     // Nor does who decides know at once.

@@ -76,7 +76,7 @@ async fn an_old_backup_does_not_outvote_who_has_the_messages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn swapped_stores_go_on_and_a_copied_one_is_named() {
+async fn swapped_stores_go_on() {
     let Site { mut cluster, user, .. } = three().await;
     let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
     second.stop().unwrap();
@@ -87,6 +87,13 @@ async fn swapped_stores_go_on_and_a_copied_one_is_named() {
     assert_eq!(store(&user, "S.x", "2").await, 2);
     settles(&user, "S", 2, |on| on == ["n1", "n2", "n3"]).await;
     is_well(first);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_store_is_named() {
+    let Site { mut cluster, user, .. } = three().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    assert_eq!(store(&user, "S.x", "2").await, 2);
     second.stop().unwrap();
     third.stop().unwrap();
     copy(&second.store, &third.store);

@@ -63,7 +63,8 @@ pub(super) fn own_copy(server: &Server) -> Option<Finding> {
     let assets = server.jetstream.get()?.assets.clone();
     let owner = assets.servers().into_iter().find(|s| s.replica == assets.replica())?.name;
     let why = format!("its store is a copy of that of {owner}, which runs");
-    (first == server.name && second == owner)
+    // The name can be out of date after a swap: who works with the cluster is no copy.
+    (first == server.name && second == owner && assets.leader() == 0)
         .then(|| admission::refusal(Fault::StoreCopied, &first, why))
 }
 
