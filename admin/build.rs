@@ -3,6 +3,7 @@
 use flate2::Compression;
 use flate2::read::GzEncoder;
 use std::fmt::Write;
+use std::hash::{DefaultHasher, Hasher};
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
@@ -19,7 +20,10 @@ fn main() -> io::Result<()> {
         let mut encoder = GzEncoder::new(fs::File::open(file)?, Compression::best());
         io::copy(&mut encoder, &mut fs::File::create(&packed)?)?;
         let name = file.strip_prefix(&root).unwrap_or(file).to_string_lossy().replace('\\', "/");
-        let _ = writeln!(table, "    ({name:?}, include_bytes!({:?})),", packed.display());
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&fs::read(file)?);
+        let tag = format!("\"{:016x}\"", hasher.finish());
+        let _ = writeln!(table, "    ({name:?}, {tag:?}, include_bytes!({:?})),", packed.display());
     }
     table.push(']');
     fs::write(out.join("console.rs"), table)

@@ -8,8 +8,8 @@ use flate2::bufread::GzDecoder;
 use hyper::header::HeaderValue;
 use std::io::Read;
 
-/// Their paths, and their contents in gzip.
-static FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
+/// Their paths, their ETags, and their contents in gzip.
+static FILES: &[(&str, &str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
 
 /// The page that shows all others.
 const INDEX: &str = "index.html";
@@ -31,12 +31,10 @@ pub fn serve(request: &Request) -> Reply {
     {
         return from_disk(&directory, path);
     }
-    let Some(&(_, compressed)) = FILES.iter().find(|(name, _)| *name == path) else {
+    let Some(&(_, tag, compressed)) = FILES.iter().find(|(name, ..)| *name == path) else {
         return Reply::not_found();
     };
-    let digest = ring::digest::digest(&ring::digest::SHA256, compressed);
-    let tag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&digest.as_ref()[..8]));
-    let reply = if request.header(&header::IF_NONE_MATCH).contains(&tag) {
+    let reply = if request.header(&header::IF_NONE_MATCH).contains(tag) {
         Reply::new(304, kind(path), "")
     } else if request.header(&header::ACCEPT_ENCODING).contains("gzip") {
         let gzip = HeaderValue::from_static("gzip");
@@ -47,13 +45,10 @@ pub fn serve(request: &Request) -> Reply {
         let _ = GzDecoder::new(compressed).read_to_end(&mut plain);
         Reply::new(200, kind(path), plain)
     };
-    let reply = reply
+    reply
         .with(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"))
-        .with(header::VARY, HeaderValue::from_static("accept-encoding"));
-    match HeaderValue::try_from(&tag) {
-        Ok(tag) => reply.with(header::ETAG, tag),
-        Err(_) => reply,
-    }
+        .with(header::VARY, HeaderValue::from_static("accept-encoding"))
+        .with(header::ETAG, HeaderValue::from_static(tag))
 }
 
 fn from_disk(directory: &str, path: &str) -> Reply {
