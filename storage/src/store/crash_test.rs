@@ -302,16 +302,6 @@ fn a_full_disk_refuses_checkpoints_and_no_message() {
     assert!(refused > 30, "only {refused} refusals");
 }
 
-#[test]
-fn a_destroyed_store_leaves_nothing_and_the_name_is_free() {
-    let (disk, _) = settled(small());
-    FileStore::destroy(&disk, "s").unwrap();
-    FileStore::destroy(&disk, "s").unwrap();
-    assert!(disk.list("").unwrap().is_empty());
-    let (store, recovered, _) = FileStore::open(Arc::new(disk), "s", small()).unwrap();
-    assert_eq!((recovered, store.state().last_seq), (None, 0));
-}
-
 /// A store whose message 8 is a secret.
 fn with_secret(disk: &HostileDisk, options: FileOptions) -> (FileStore, Model) {
     let mut store = FileStore::open(Arc::new(disk.clone()), "s", options).unwrap().0;

@@ -3,7 +3,7 @@
 use crate::assets::{AssetChange, AssetRecord, Logged, META_GROUP};
 use crate::loss;
 use crate::recovery::{self, Host, LOG, Recovered, Settings};
-use crate::store::Stores;
+use crate::store::{Stores, remove_tree};
 use bytes::{Bytes, BytesMut};
 use gust_jetstream::config::{StorageType, StreamConfig};
 use gust_jetstream::effect::Nobody;
@@ -11,7 +11,6 @@ use gust_jetstream::stream::{Cx, Facts};
 use gust_storage::disk::hostile::HostileDisk;
 use gust_storage::disk::{Disk, OpenMode};
 use gust_storage::record::{MessageView, put_message};
-use gust_storage::store::file::FileStore;
 use gust_storage::wal::{Wal, WalOptions, WalRecord};
 use std::sync::Arc;
 
@@ -161,7 +160,7 @@ fn a_stream_that_was_made_again_takes_the_place_of_the_deleted_one() {
     let made = store.create("S", 16, true);
     store.log(&[made, message(16, 1)]);
     // The log lacks its deletion as well.
-    FileStore::destroy(&store.disk, "A/streams/S/16").unwrap();
+    remove_tree(&store.disk, "A/streams/S/16").unwrap();
     store.create("S", 17, true);
     store.log(&[message(17, 1), message(17, 2)]);
     let found = store.open();
