@@ -69,6 +69,33 @@ fn marks_are_written_once_and_only_when_needed() {
     assert_eq!(report.vouched_lsn, end);
 }
 
+/// As when a server of a cluster is started alone, and a power cut takes what it noted.
+#[test]
+fn a_note_of_the_start_that_nobody_keeps_up_does_not_miss_recycled_files() {
+    const NOTE: &str = "reached";
+    for seed in 0..20 {
+        let disk = HostileDisk::new(seed);
+        let (mut wal, ..) = open(&disk, &opts(16), 1).unwrap();
+        wal.note_reach(NOTE, true);
+        wal.append(&[entry(1, 0, 10)]).unwrap();
+        wal.sync().unwrap();
+        drop(wal);
+        assert_eq!(reach_of(&disk, NOTE).unwrap().0, 0);
+        let (mut wal, ..) = open(&disk, &opts(16), 2).unwrap();
+        wal.note_reach(NOTE, false);
+        for i in 1..12 {
+            wal.append(&[entry(1, i, 10)]).unwrap();
+        }
+        wal.sync().unwrap();
+        wal.release_group(1);
+        assert!(wal.recycle().unwrap() > 0);
+        let disk = disk.crash(seed);
+        let (_, mut report, _) = open(&disk, &opts(16), 3).unwrap();
+        report.miss_start(DIR, reach_of(&disk, NOTE).map_or(Lsn::MAX, |(first, _)| first));
+        assert_eq!(report.gaps, [], "seed {seed}");
+    }
+}
+
 #[test]
 fn idle_groups_pin_nothing_and_busy_ones_do() {
     let disk = HostileDisk::new(1);
