@@ -32,6 +32,8 @@ pub struct AccountState {
     pub name: String,
     /// Who listens to what.
     pub interest: Interest,
+    /// Wakes who waits for other servers to announce some.
+    pub interest_heard: tokio::sync::Notify,
     /// Client connections bound to it now.
     pub connections: AtomicI64,
     /// Leafnode connections bound to it now.
@@ -152,6 +154,7 @@ impl AccountState {
         Self {
             name: name.to_owned(),
             interest: Interest::default(),
+            interest_heard: <_>::default(),
             connections: AtomicI64::new(0),
             leafnodes: AtomicI64::new(0),
             leafs: parking_lot::Mutex::default(),

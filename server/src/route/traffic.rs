@@ -156,6 +156,7 @@ impl Traffic {
         for piece in of.heard.phase(interest.phase).pieces(AT_ONCE) {
             of.enter(server, self.peer.number, piece);
         }
+        of.account.interest_heard.notify_waiters();
         // Push consumers here may deliver to clients there.
         entries().for_each(|one| server.interest_changed_anywhere(&of.account, one.subject));
         self.link.heard.fetch_add((of.heard.len() as u64).wrapping_sub(before), Relaxed);
@@ -202,7 +203,7 @@ impl Traffic {
             ..Message::new(msg.subject, msg.reply, msg.headers, msg.payload)
         };
         if at_home.is_some() && { queues }.any(|queue| queue == API_GROUP) {
-            api::request(&shard.this()?, &of.account, message.to_owned_message(), None);
+            api::request(shard, &of.account, &message, None);
         }
         let origin = Origin::Peer {
             is_request: msg.is_request,

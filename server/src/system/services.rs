@@ -15,7 +15,6 @@ use crate::monitor::{
 use crate::server::Server;
 use crate::shard::Shard;
 use crate::subscription::{Subscription, Target};
-use gust_jetstream::api::subject::ApiSubject;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::rc::Rc;
@@ -191,38 +190,27 @@ fn call(
     m: &Message<'_>,
     origin: Origin<'_>,
 ) -> bool {
-    // Every pull and direct get comes by here.
-    if matches!(service, Service::JetStreamApi) && ApiSubject::is_data(m.subject) {
+    let imports = &crossing(account).services;
+    if !is_request(m, origin) || imports.hides(m.to) {
         return false;
     }
     let client = match origin {
-        Origin::Client(c) => Some(c.clone()),
+        Origin::Client(c) => Some(c),
         Origin::Server | Origin::Peer { .. } => None,
     };
-    let Some(shard) = shard.this() else { return false };
-    if !is_request(m, origin) || crossing(account).services.hides(m.to) {
-        return false;
-    }
-    match service {
+    if matches!(service, Service::JetStreamApi) {
         // What such an account does not import has nobody who answers.
-        Service::JetStreamApi
-            if account.jetstream.limits().is_none() && crossing(account).services.bring_api() =>
-        {
-            false
-        }
-        Service::JetStreamApi => {
-            crate::jetstream::api::request(&shard, account, m.to_owned_message(), client)
-        }
-        Service::Claims => {
-            claims::call(shard, account.clone(), m.to_owned_message());
-            true
-        }
-        Service::System => {
-            let (account, m) = (account.clone(), m.to_owned_message());
-            tokio::task::spawn_local(handle(shard, account, m, client));
-            true
-        }
+        let only_imports = imports.bring_api() && account.jetstream.limits().is_none();
+        return !only_imports && crate::jetstream::api::request(shard, account, m, client);
     }
+    let Some(shard) = shard.this() else { return false };
+    let (account, m) = (account.clone(), m.to_owned_message());
+    if matches!(service, Service::Claims) {
+        claims::call(shard, account, m);
+    } else {
+        tokio::task::spawn_local(handle(shard, account, m, client.cloned()));
+    }
+    true
 }
 
 async fn handle(

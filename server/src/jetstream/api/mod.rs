@@ -80,24 +80,23 @@ pub struct Request {
 /// What an endpoint gives: the document, or the error to be told.
 pub type Answer = Result<Bytes, ApiError>;
 
-/// Takes a request. False: it counts as not delivered (503 if nobody else
-/// listens).
+/// Takes a request. False: it counts as not delivered (503 if nobody else listens).
 pub fn request(
-    shard: &Rc<Shard>,
+    shard: &Shard,
     account: &Arc<AccountState>,
-    message: OwnedMessage,
-    client: Option<Arc<Client>>,
+    m: &Message<'_>,
+    client: Option<&Arc<Client>>,
 ) -> bool {
-    match ApiSubject::parse(&message.subject) {
-        // Consumers and streams that exist have subscriptions of their own.
-        None
-        | Some(ApiSubject::NoResponders)
-        | Some(ApiSubject::Endpoint(Endpoint::MsgNext { .. } | Endpoint::DirectGet { .. })) => {
-            return false;
-        }
-        Some(ApiSubject::Silent) => return true,
-        Some(ApiSubject::Endpoint(_)) => {}
+    // Every pull and direct get comes by here, so this is first and copies nothing.
+    if ApiSubject::is_data(m.subject) {
+        return false;
     }
+    match ApiSubject::parse(m.subject) {
+        Some(ApiSubject::Endpoint(_)) => {}
+        other => return other.is_some(),
+    }
+    let Some(shard) = &shard.this() else { return false };
+    let (message, client) = (m.to_owned_message(), client.cloned());
     let Some(js) = shard.server.jetstream.get() else {
         return relay::pass_on(&shard.server, account, &message, client.as_deref());
     };
@@ -195,9 +194,14 @@ impl Request {
         if !self.server().gateways.is_on || self.journey.from.0 == 0 || reply.is_empty() {
             return;
         }
-        let begun = Instant::now();
-        while !self.account.interest.read().has_interest(reply) && begun.elapsed() < INBOX_WAIT {
-            tokio::time::sleep(Duration::from_millis(2)).await;
+        let end = (Instant::now() + INBOX_WAIT).into();
+        loop {
+            // Made before the look, so that no announcement falls in between.
+            let heard = self.account.interest_heard.notified();
+            let is_known = self.account.interest.read().has_interest(reply);
+            if is_known || tokio::time::timeout_at(end, heard).await.is_err() {
+                return;
+            }
         }
     }
 
