@@ -1,9 +1,11 @@
 //! Three engines with one stream: what they say to each other, and when.
 
+use crate::assets::AssetRecord;
 use crate::call::{StreamCall, StreamMail};
 use crate::engine::{Engine, Input, Next};
 use crate::io::{Around, Gate, Io, Output, Outputs};
-use crate::member::{Held, Member, settings};
+use crate::member::{Arrived, Held, Member, settings};
+use crate::store::Stores;
 use crate::{Room, Servers};
 use bytes::Bytes;
 use gust_jetstream::config::StreamConfig;
@@ -12,6 +14,7 @@ use gust_jetstream::effect::{Effect, Nanos, Nobody};
 use gust_jetstream::stream::{Facts, Identity, Stream};
 use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{Group, Restored};
+use gust_storage::disk::hostile::HostileDisk;
 use gust_storage::store::memory::MemoryStore;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -69,6 +72,8 @@ struct Three {
     opened: u64,
     /// Who is to be made anew.
     renewed: Vec<u64>,
+    /// A copy was asked for.
+    wants_copy: bool,
 }
 
 impl Three {
@@ -85,6 +90,7 @@ impl Three {
             answers,
             opened: 0,
             renewed,
+            wants_copy: false,
         };
         for id in 1..=3 {
             three.input(id, Input::Add(Box::new(empty(id))));
@@ -125,6 +131,8 @@ impl Three {
             Output::Log(submission) => return Some((id, Input::Durable(submission.tickets, 1))),
             Output::Forward { to, mail, .. } => return Some((to, Input::Call(*mail))),
             Output::Gate { gate: Gate::Open, .. } => self.opened = id,
+            Output::Copy { .. } => self.wants_copy = true,
+            Output::Away(trip) => return Some((id, Input::Back(Box::new(trip.run(0))))),
             Output::Renew { member, .. } if !self.renewed.contains(&member) => {
                 self.renewed.push(member)
             }
@@ -385,4 +393,34 @@ fn a_leader_without_room_hands_over_only_to_who_has_some() {
     three.full.pop();
     three.tick(50);
     assert_eq!(three.leaders(), [3]);
+}
+
+#[test]
+fn who_cannot_use_its_copies_fetches_them_ever_more_rarely() {
+    let (mut three, disk) = (Three::new(), HostileDisk::new(1));
+    disk.set_free(0);
+    let stores = Arc::new(Stores::new(Arc::new(disk), <_>::default(), None));
+    let mut offer = Message { from: 1, to: 3, term: 1, ..Message::default() };
+    offer.set_msg_type(MessageType::MsgSnapshot);
+    offer.mut_snapshot().data = vec![1; 8].into();
+    let about = offer.mut_snapshot().mut_metadata();
+    (about.index, about.term) = (9999, 1);
+    about.mut_conf_state().voters = vec![1, 2, 3];
+    let mut seconds = Vec::new();
+    for second in 0..2000 {
+        // A group whose follower needs a copy is not dormant.
+        three.publish(1, "m");
+        three.input(3, Input::Raft(GROUP, offer.clone()));
+        three.tick(1);
+        if std::mem::take(&mut three.wants_copy) {
+            seconds.push(second);
+            let (stores, config) =
+                (stores.clone(), StreamConfig::clone(three.member(3).stream.config()));
+            let record = AssetRecord::new("A".to_owned(), GROUP, 0, &config);
+            three.visit(3, |member| member.arrived(Some(Arrived { stores, record, config })));
+        }
+        three.tick(9);
+    }
+    let waits: Vec<_> = seconds.windows(2).map(|pair| pair[1] - pair[0] - 1).collect();
+    assert_eq!(waits, [10, 20, 40, 80, 160, 320, 600, 600]);
 }

@@ -26,6 +26,8 @@ const SOON: u32 = 5;
 const BEGIN: u32 = 30;
 /// So many later such a one gets another offer.
 const PAUSE: u32 = 50;
+/// Least and most of them without another copy after one that arrived and could not be used.
+const BACKOFF: (u32, u32) = (100, 6000);
 
 /// See the module documentation.
 #[derive(Default)]
@@ -36,6 +38,15 @@ pub(super) struct Copies {
     run: u64,
     /// Tenths of a second before another offer.
     pause: u32,
+    backoff: Backoff,
+}
+
+/// Keeps a replica that cannot use its copies, mostly for lack of room, from fetching the whole
+/// stream again and again. In tenths of a second.
+#[derive(Default)]
+struct Backoff {
+    last: u32,
+    left: u32,
 }
 
 impl Copies {
@@ -106,6 +117,7 @@ impl<A: Account> Member<A> {
         let leads = self.group.is_leader();
         if let Some(peers) = &mut self.peers {
             peers.copies.pause = peers.copies.pause.saturating_sub(1);
+            peers.copies.backoff.left = peers.copies.backoff.left.saturating_sub(1);
         }
         if self.group.wants_offer()
             && self.peers.as_ref().is_some_and(|p| p.copies.pause == 0)
@@ -133,6 +145,7 @@ impl<A: Account> Member<A> {
         }
         if let Some((from, offer)) = offered
             && peers.copies.taken.is_none()
+            && peers.copies.backoff.left == 0
             && let Some(view) = offer.data.first_chunk()
         {
             let view = u64::from_le_bytes(*view);
@@ -255,7 +268,7 @@ impl<A: Account> Member<A> {
                     member.coverage.mended();
                     // Its blocks are others now.
                     if let Some(peers) = &mut member.peers {
-                        peers.copies.run = 0;
+                        (peers.copies.run, peers.copies.backoff) = <_>::default();
                         (peers.audit.scrub, peers.audit.mark) = <_>::default();
                     }
                     if from > 0 && !member.stream.store().unreadable().is_empty() {
@@ -269,10 +282,17 @@ impl<A: Account> Member<A> {
                     }
                 }
                 Err(NotInstalled { why, is_gone: true }) => member.stand_still(io, why),
-                // The leader offers it again.
-                Err(NotInstalled { why, .. }) => tracing::error!("{}: {why}", member.label()),
+                Err(NotInstalled { why, .. }) => member.back_off(&why),
             })
         }));
+    }
+
+    /// Lets the leader's offers pass, for twice as long as the last time.
+    fn back_off(&mut self, why: &str) {
+        let Some(peers) = &mut self.peers else { return };
+        let wait = (2 * peers.copies.backoff.last).clamp(BACKOFF.0, BACKOFF.1);
+        peers.copies.backoff = Backoff { last: wait, left: wait };
+        tracing::error!("{}: {why}; it is copied again in {} s", self.label(), wait / 10);
     }
 
     fn stand_still(&mut self, io: &mut Io<'_, A>, why: String) {
