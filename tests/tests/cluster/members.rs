@@ -1,5 +1,6 @@
 //! Streams get more replicas, fewer, and others, while they are used.
 
+use crate::operations::eventually;
 use crate::replicas::{info, place_of_leader, store, three, wait_until_equal};
 use crate::streams::{api, backup, create, restore, wait_for_leader};
 use crate::world::{Cluster, DEADLINE, connect, until, wait_for};
@@ -91,6 +92,36 @@ async fn a_stream_moves_to_another_server_with_all_it_has() {
     }
     let unknown = api(&c, "STREAM.PEER.REMOVE.ONE", json!({ "peer": "n9" })).await;
     assert_eq!(unknown["error"]["err_code"], 10040, "{unknown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_leaves_a_peer_if_its_stream_has_another_server_for_it() {
+    let cluster = three().await;
+    let c = cluster.client(0).await;
+    create(&c, "S", json!({ "num_replicas": 3 })).await;
+    for (name, replicas) in [("ONE", 1), ("ALL", 3)] {
+        let config = json!({ "durable_name": name, "num_replicas": replicas });
+        let body = json!({ "stream_name": "S", "config": config });
+        assert_eq!(api(&c, &format!("CONSUMER.CREATE.S.{name}"), body).await["name"], name);
+    }
+    for verb in ["REMOVE", "EVACUATE"] {
+        wait_for_replicas(&c, "S", 3).await;
+        let remove = async |consumer: &str, peer: &str| {
+            api(&c, &format!("CONSUMER.PEER.{verb}.S.{consumer}"), json!({ "peer": peer })).await
+        };
+        for (consumer, peer, code) in
+            [("NONE", "n1", 10014), ("ONE", "", 10003), ("ONE", "n9", 10040), ("ALL", "n2", 10075)]
+        {
+            assert_eq!(remove(consumer, peer).await["error"]["err_code"], code);
+        }
+        // An election can come in between.
+        let moves = async || {
+            let from = place_of_leader(&c, "S").await;
+            let answer = remove("ONE", &format!("n{}", from + 1)).await;
+            json!({ "answer": answer, "moved": place_of_leader(&c, "S").await != from })
+        };
+        eventually(moves, |seen| seen["answer"]["success"] == true && seen["moved"] == true).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -39,7 +39,7 @@ pub fn has_listener(
 
 /// Why the replicas of a consumer stay what they are.
 const CONSUMERS: &str =
-    "peer remap failed: a consumer is where its stream is: change the replicas of that";
+    "peer remap failed: the consumer is on all servers of its stream: remove the peer from that";
 
 impl Request {
     /// META.LEADER.STEPDOWN, on the server that leads.
@@ -121,22 +121,45 @@ impl Request {
             Endpoint::StreamPeerRemove { .. } | Endpoint::StreamPeerEvacuate { .. } => {
                 self.remove_peer(e, group).await
             }
-            Endpoint::StreamCancelMove { .. } => self.cancel_move(e).await,
-            _ => Err(ApiError { description: CONSUMERS.into(), ..error::peer_remap() }),
+            Endpoint::ConsumerPeerRemove { consumer, .. }
+            | Endpoint::ConsumerPeerEvacuate { consumer, .. } => {
+                self.remove_consumer_peer(e, group, consumer).await
+            }
+            _ => self.cancel_move(e).await,
         }
     }
 
-    /// CONSUMER.LEADER.STEPDOWN. It runs where its stream is led, and goes with that.
-    async fn step_down_consumer(&self, e: &Endpoint<'_>, group: u64, consumer: &str) -> Answer {
+    /// Whether a consumer counts as being on all servers of its stream, and not only on this one.
+    async fn is_replicated(&self, group: u64, consumer: &str) -> Result<bool, ApiError> {
         let name = consumer.to_owned();
         let is_replicated = move |m: &Member| {
             m.stream.consumer(&name).map(|consumer| m.replicates(consumer.config()))
         };
-        match self.look(group, is_replicated).await? {
-            None => Err(error::consumer_not_found()),
-            Some(false) => Ok(e.answer(Success::YES)),
-            Some(true) => self.step_down_stream(e, group).await,
+        self.look(group, is_replicated).await?.ok_or_else(error::consumer_not_found)
+    }
+
+    /// CONSUMER.LEADER.STEPDOWN. It runs where its stream is led, and goes with that.
+    async fn step_down_consumer(&self, e: &Endpoint<'_>, group: u64, consumer: &str) -> Answer {
+        match self.is_replicated(group, consumer).await? {
+            false => Ok(e.answer(Success::YES)),
+            true => self.step_down_stream(e, group).await,
         }
+    }
+
+    /// CONSUMER.PEER.REMOVE and EVACUATE. A consumer can only go to another server of its stream:
+    /// one with a single replica does, with the stream's leader. The others are on all already.
+    async fn remove_consumer_peer(&self, e: &Endpoint<'_>, group: u64, consumer: &str) -> Answer {
+        let peer = self.peer_named(e)?;
+        let is_replicated = self.is_replicated(group, consumer).await?;
+        let holders = self.js.assets.get(group).map_or(Vec::new(), |asset| asset.holders());
+        let has_it = |server: u64| is_replicated || server == self.js.assets.replica();
+        if !holders.iter().any(|server| has_it(*server) && self.is_called(*server, &peer)) {
+            return Err(error::cluster_peer_not_member());
+        }
+        if is_replicated || holders.len() == 1 {
+            return Err(ApiError { description: CONSUMERS.into(), ..error::peer_remap() });
+        }
+        self.hand_over_stream(e, group, 0).await
     }
 
     /// STREAM.LEADER.STEPDOWN. Of one replica there is no other to lead.
@@ -145,6 +168,11 @@ impl Request {
         let holders = self.js.assets.get(group).map_or(Vec::new(), |asset| asset.holders());
         let to =
             self.successor(&request.placement.unwrap_or_default(), |s| holders.contains(&s))?;
+        self.hand_over_stream(e, group, to).await
+    }
+
+    /// Has the server `to` lead the stream of `group`; 0: any other.
+    async fn hand_over_stream(&self, e: &Endpoint<'_>, group: u64, to: u64) -> Answer {
         let assets = &self.js.assets;
         let leads = || {
             let several = assets.get(group).filter(|a| a.members.len() > 1);

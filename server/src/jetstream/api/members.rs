@@ -102,7 +102,7 @@ impl Request {
     /// STREAM.PEER.REMOVE and STREAM.PEER.EVACUATE: another server gets the stream in place of
     /// this one, which has it until then.
     pub(super) async fn remove_peer(&self, e: &Endpoint<'_>, group: u64) -> Answer {
-        let PeerRequest { peer } = self.body(e)?;
+        let peer = self.peer_named(e)?;
         let asset = self.js.assets.get(group).ok_or_else(error::stream_not_found)?;
         let is_meant = |server: &u64| self.is_called(*server, &peer);
         let mut servers = asset.servers();
@@ -116,6 +116,12 @@ impl Request {
         let instead = asset.target().to_vec();
         self.carry_out(Some(Plan { group, servers, instead })).await?;
         Ok(e.answer(Success::YES))
+    }
+
+    /// The name or peer id in a request to remove a peer.
+    pub(super) fn peer_named(&self, e: &Endpoint<'_>) -> Result<String, ApiError> {
+        let PeerRequest { peer } = self.body(e)?;
+        if peer.is_empty() { Err(error::bad_request()) } else { Ok(peer) }
     }
 
     /// Whether a server has this name or peer id.
