@@ -1,5 +1,6 @@
 //! Which servers get a stream.
 
+use crate::doctor::finds;
 use crate::registry::ask;
 use crate::replicas::{info, place_of_leader};
 use crate::streams::{api, create, publish, wait_for_leader};
@@ -72,6 +73,7 @@ async fn who_can_store_nothing_gets_no_new_streams() {
     while !cluster.servers[lost].get("/healthz").unwrap().1.contains("nothing more is stored") {
         assert!(Instant::now() < end, "{}", cluster.servers[lost].log());
     }
+    finds(&cluster.servers[(lost + 1) % 3], "disk_failed", &format!("n{}", lost + 1), "");
     // Nor does who decides know at once.
     let (mut in_a_row, mut n) = (0, 0);
     while in_a_row < 20 {
