@@ -14,14 +14,13 @@ use gust_cluster::history::History;
 use gust_jetstream::registry::{LEVEL, Registry};
 use gust_node::Assets;
 use gust_node::ledger::{Ledger, REMOVED, too_old};
+use gust_node::recovery::log_reached;
 use gust_storage::disk::Disk;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::sync::atomic::AtomicBool;
-use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 /// Least time between two writes of the ledger, ns.
@@ -88,14 +87,6 @@ pub fn put_aside(root: &Path) -> Result<PathBuf, String> {
     }
 }
 
-/// Tells the store in `root` from a copy of its files; the same after a move or a new mount.
-fn directory(root: &Path) -> u64 {
-    let Ok(meta) = fs::metadata(root.join("meta")) else { return 0 };
-    // File systems use the number of a deleted directory again.
-    let born = meta.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    meta.ino() ^ born.map_or(0, |born| born.as_nanos() as u64)
-}
-
 /// See the module documentation.
 #[derive(Debug)]
 pub struct Admission {
@@ -104,7 +95,6 @@ pub struct Admission {
     /// Why that may last: requests are refused with it instead of waiting.
     pub suspected: Mutex<Option<String>>,
     ledger: Mutex<Ledger>,
-    directory: u64,
     /// What is on disk, since when, and the records that the log had then. Held while writing.
     written: Mutex<(Ledger, i64, u64)>,
     /// The history as far as it is durable: only that is told.
@@ -116,17 +106,14 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Begins a run of the store on `disk`, in `root`. Waits for the disk.
-    pub fn begin(disk: &dyn Disk, root: &Path) -> Self {
+    /// Begins a run of the store on `disk`, whose log was found to end at `log_end` (`None`: it is
+    /// damaged). Waits for the disk.
+    pub fn begin(disk: &dyn Disk, log_end: Option<u64>) -> Self {
         let mut ledger = Ledger::read(disk);
         let (written, told) = ((ledger.clone(), 0, 0).into(), ledger.history.clone().into());
-        ledger.history.begin(u32::from_le_bytes(clock::secret()));
-        let directory = directory(root);
-        if ledger.directory == 0 {
-            ledger.directory = directory;
-        }
+        ledger.history.begin(u32::from_le_bytes(clock::secret()), log_end);
+        ledger.history.step(log_reached(disk));
         let new = Self {
-            directory,
             on_probation: false.into(),
             suspected: Mutex::default(),
             ledger: ledger.into(),
@@ -146,9 +133,10 @@ impl Admission {
         if now - written.1 < STEP {
             return;
         }
+        let reached = (records != written.2).then(|| log_reached(disk));
         let mut ledger = self.ledger.lock();
-        if records != written.2 {
-            ledger.history.step();
+        if let Some(lsn) = reached {
+            ledger.history.step(lsn);
         }
         ledger.level = ledger.level.max(level);
         if *ledger == written.0 {
@@ -173,16 +161,6 @@ impl Admission {
         // An upgrade mends that one.
         ledger.barred = (why.kind != Fault::LevelHeldBack).then(|| why.clone());
         ledger.write(disk)
-    }
-
-    /// Whether the store's files were copied since the cluster last took it.
-    pub fn is_copy(&self) -> bool {
-        self.ledger.lock().directory != self.directory
-    }
-
-    /// The cluster has taken the store where it is now.
-    pub fn confirm(&self) {
-        self.ledger.lock().directory = self.directory;
     }
 
     /// What others may know of this store's history.

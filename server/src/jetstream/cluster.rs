@@ -411,6 +411,9 @@ impl Runner {
             self.peers.values().for_each(|peer| peer.pulse(now));
         }
         self.look(js, now, fx);
+        if js.is_on_probation() && js.assets.leader() > 0 {
+            self.server.routes.stir();
+        }
         let failed = js.lane.state.is_fenced() && !std::mem::replace(&mut self.failed, true);
         self.founding.tick(now, clock::secret(), fx);
         for shard in 0..self.server.shard_count() {

@@ -88,6 +88,12 @@ impl JetStream {
         self.cluster.as_ref().is_some_and(|c| c.admission.on_probation.load(Relaxed))
     }
 
+    /// Why no end of that is in sight: streams with one replica refuse with it instead of waiting.
+    pub fn suspicion(&self) -> Option<String> {
+        let cluster = self.cluster.as_ref().filter(|_| self.assets.leader() == 0)?;
+        cluster.admission.suspected.lock().clone()
+    }
+
     /// Why new streams are better made elsewhere, if that is so.
     pub fn unable(&self) -> Option<&'static str> {
         match () {

@@ -180,18 +180,18 @@ pub fn open(server: &Arc<Server>, options: &Options) -> Result<Opened, OpenError
     } = recovery::open(settings, &mut Accounts(server)).map_err(|e| failed(&e))?;
     let checkpoint = Checkpointer::start();
     let weak = Arc::downgrade(server);
-    let on_long = Box::new(move || {
-        if let Some(server) = weak.upgrade() {
-            ask_for_checkpoints(&server);
-        }
-    });
+    let on_long = Box::new(move || weak.upgrade().iter().for_each(ask_for_checkpoints));
     let lane_options = space::lane_options(server, &limits, sync_interval, on_long);
+    let log_end = report.gaps.is_empty().then(|| wal.next_lsn());
     let (lane, lane_thread) = Lane::start(wal, lane_options);
     let streams = members.len() + unused.len();
     let shared = JetStream {
         store_dir: shown,
         identity: parking_lot::Mutex::new(identity),
-        cluster: server.routes.is_on.then(|| Cluster::new(Admission::begin(&*stores.disk, &root))),
+        cluster: server
+            .routes
+            .is_on
+            .then(|| Cluster::new(Admission::begin(&*stores.disk, log_end))),
         stores,
         lane,
         checkpointer: checkpoint.0,

@@ -25,6 +25,7 @@ use gust_raft::Ticket;
 use gust_raft::eraftpb::{self, MessageType};
 use gust_storage::wal::Lsn;
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::oneshot;
@@ -47,6 +48,8 @@ pub struct Streams {
     facts: [Cell<Option<Facts>>; 2],
     /// Messages that are [held back](Shard::hold_back) and their bytes, while that is so.
     held: RefCell<Option<(Vec<StreamMail>, usize)>>,
+    /// Groups that were not told of subscribers meanwhile, so that they push nothing.
+    untold: RefCell<BTreeSet<u64>>,
 }
 
 impl Streams {
@@ -271,6 +274,9 @@ impl Shard {
     pub fn hold_back(&self, is_on: bool) {
         let (held, _) = self.streams.held.replace(is_on.then(<_>::default)).unwrap_or_default();
         held.into_iter().for_each(|mail| self.take_in(mail));
+        for group in self.streams.untold.take() {
+            self.input(Input::Interest(group, ">".into()));
+        }
     }
 
     #[cold]
@@ -281,9 +287,7 @@ impl Shard {
 
     #[cold]
     fn hold(&self, account: &Arc<AccountState>, mail: StreamMail) {
-        let is_suspected = self.server.jetstream.get().is_some_and(|js| {
-            js.cluster.as_ref().is_some_and(|c| c.admission.suspected.lock().is_some())
-        });
+        let is_suspected = self.server.jetstream.get().is_some_and(|js| js.suspicion().is_some());
         if !is_suspected
             && let Some((held, bytes)) =
                 self.streams.held.borrow_mut().as_mut().filter(|h| h.1 < HELD)
@@ -303,6 +307,13 @@ impl Shard {
     pub fn input(&self, input: Input<AccountState>) {
         // One that comes when JetStream is off goes nowhere.
         if matches!(input, Input::Add(_)) && self.server.jetstream.look().is_none() {
+            return;
+        }
+        if let Input::Interest(group, _) = input
+            && self.streams.held.borrow().is_some()
+            && self.account_if_alone(group).is_some()
+        {
+            self.streams.untold.borrow_mut().insert(group);
             return;
         }
         self.step(|engine, io| engine.input(io, input));

@@ -1,5 +1,6 @@
 //! Who decides on streams, while servers come without what they had, go, and are behind.
 
+use crate::replicas::store;
 use crate::streams::{api, create, leader, publish, wait_for_leader};
 use crate::world::{
     Cluster, DEADLINE, connect, flags, free_ports, get, server, until, wait_for, within,
@@ -79,9 +80,14 @@ async fn who_is_behind_does_not_say_that_there_is_no_such_stream() {
     let c = cluster.client(2).await;
     let answer = ask(&c, "STREAM.INFO.NEW0", json!({})).await.unwrap();
     assert_eq!(answer["error"]["err_code"], 10008, "{answer}");
-    // What is here is there, and cannot be changed.
+    // Once its store was taken, what is here is there, and cannot be changed.
     let own = own.unwrap();
-    assert_eq!(publish(&c, &format!("{own}.x"), "1").await, 2);
+    cluster.servers[0].launch().unwrap();
+    assert_eq!(store(&c, &format!("{own}.x"), "2").await, 2);
+    cluster.servers[0].kill().unwrap();
+    let meta = || get(&cluster.servers[2], "/jsz")["meta_cluster"].clone();
+    until(|| meta().to_string(), || meta()["leader"].as_str().is_none_or(str::is_empty));
+    assert_eq!(publish(&c, &format!("{own}.x"), "1").await, 3);
     let change = json!({ "name": own, "subjects": [format!("{own}.>")], "max_msgs": 5 });
     let answer = ask(&c, &format!("STREAM.UPDATE.{own}"), change).await;
     let answer = answer.expect("nobody waits for the others to come back");

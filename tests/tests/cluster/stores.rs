@@ -4,9 +4,9 @@ use crate::doctor::{finds, gust, is_well};
 use crate::operations::{ACCOUNTS, Site, eventually, login, settles};
 use crate::replicas::{store, wait_until_equal};
 use crate::streams::{api, create, wait_for_leader};
-use crate::world::{free_ports, get, until};
+use crate::world::{free_ports, get, next, until};
 use gust_tests::process::Server;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -17,6 +17,15 @@ async fn three() -> Site {
     create(&site.user, "S", json!({ "num_replicas": 3 })).await;
     store(&site.user, "S.x", "1").await;
     wait_until_equal(&site.user, "S", 3).await;
+    site
+}
+
+/// The same, and one of the stream `OWN`, which only the third has.
+async fn with_own() -> Site {
+    let site = three().await;
+    create(&site.user, "OWN", json!({ "placement": { "tags": ["n3"] }, "allow_direct": true }))
+        .await;
+    store(&site.user, "OWN.x", "1").await;
     site
 }
 
@@ -37,10 +46,8 @@ async fn holds(server: &Server, messages: u64) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_backup_does_not_outvote_who_has_the_messages() {
-    let Site { mut cluster, user, .. } = three().await;
+    let Site { mut cluster, user, .. } = with_own().await;
     let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
-    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
-    store(&user, "OWN.x", "1").await;
     let backup = third.dir().join("backup");
     third.stop().unwrap();
     copy(&third.store, &backup);
@@ -111,6 +118,52 @@ async fn a_copied_store_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_copy_made_right_after_a_swap_does_not_turn_the_original_off() {
+    let Site { mut cluster, user, .. } = with_own().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    second.stop().unwrap();
+    third.stop().unwrap();
+    std::mem::swap(&mut second.store, &mut third.store);
+    // The copy bears the name of the server that it is put on.
+    copy(&second.store, &third.store);
+    second.launch().unwrap();
+    assert_eq!(store(&user, "OWN.x", "2").await, 2);
+    third.launch().unwrap();
+    finds(first, "store_copied", "n3", "");
+    holds_back(third, "out of date").await;
+    for server in [&*first, &*second, &*third] {
+        let all = get(server, "/doctorz")["findings"].clone();
+        let blames = |f: &Value| f["kind"] == "store_copied" && f["server"] != "n3";
+        assert!(!all.as_array().unwrap().iter().any(blames), "{all}");
+    }
+    assert_eq!((store(&user, "S.x", "2").await, store(&user, "OWN.x", "3").await), (2, 3));
+    // Nor does it take the place of the original.
+    second.kill().unwrap();
+    until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_its_ledger_a_store_goes_on_and_a_backup_does_not() {
+    let Site { mut cluster, user, .. } = with_own().await;
+    let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
+    let backup = third.dir().join("backup");
+    // So that the first one has to meet each run of the third.
+    second.stop().unwrap();
+    third.kill().unwrap();
+    fs::remove_file(third.store.join("jetstream/meta/ledger")).unwrap();
+    copy(&third.store, &backup);
+    for n in 2..4 {
+        third.launch().unwrap();
+        assert_eq!(store(&user, "OWN.x", &n.to_string()).await, n);
+        third.kill().unwrap();
+    }
+    copy(&backup, &third.store);
+    third.launch().unwrap();
+    finds(first, "store_copied", "n3", "");
+    until(|| third.log(), || get(third, "/jsz")["disabled"] == true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_survivor_is_rescued_and_the_cluster_grows_again() {
     let Site { mut cluster, .. } = three().await;
     cluster.servers.iter_mut().for_each(|s| s.kill().unwrap());
@@ -172,9 +225,7 @@ async fn a_backup_that_is_rescued_does_not_turn_the_cluster_off() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_volume_that_was_not_mounted_once_comes_back() {
-    let Site { mut cluster, user, .. } = three().await;
-    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
-    store(&user, "OWN.x", "1").await;
+    let Site { mut cluster, user, .. } = with_own().await;
     let [first, second, third] = &mut cluster.servers[..] else { unreachable!() };
     let mut other = third.dir().join("empty");
     for messages in [1, 2] {
@@ -216,8 +267,10 @@ async fn new_servers_that_met_the_last_of_an_old_cluster_found_their_own() {
 async fn holds_back(server: &Server, why: &str) {
     eventually(async || get(server, "/doctorz"), |report| report.to_string().contains(why)).await;
     let user = login(server, "a").await;
-    let ack = user.request("OWN.x", "".into()).await;
-    assert_eq!(ack.unwrap_err().kind(), async_nats::RequestErrorKind::NoResponders);
+    for subject in ["OWN.x", "$JS.API.DIRECT.GET.OWN.OWN.x"] {
+        let answer = user.request(subject, "".into()).await;
+        assert_eq!(answer.unwrap_err().kind(), async_nats::RequestErrorKind::NoResponders);
+    }
     let info = async || {
         crate::registry::ask(&user, "STREAM.INFO.OWN", json!({})).await.unwrap_or_default()
     };
@@ -225,23 +278,28 @@ async fn holds_back(server: &Server, why: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_waits_for_the_cluster_and_the_original_does_not() {
-    let Site { mut cluster, user, .. } = three().await;
-    create(&user, "OWN", json!({ "placement": { "tags": ["n3"] } })).await;
-    store(&user, "OWN.x", "1").await;
-    cluster.servers.iter_mut().rev().for_each(|s| s.stop().unwrap());
+async fn the_last_server_left_serves_and_one_that_starts_alone_waits() {
+    let Site { mut cluster, user, .. } = with_own().await;
+    let config = json!({ "durable_name": "P", "deliver_subject": "pushed" });
+    api(&user, "CONSUMER.CREATE.OWN.P", json!({ "stream_name": "OWN", "config": config })).await;
+    cluster.servers[..2].iter_mut().for_each(|s| s.kill().unwrap());
     let [first, _, third] = &mut cluster.servers[..] else { unreachable!() };
-    third.launch().unwrap();
+    finds(third, "no_quorum", "", "S");
     assert_eq!(store(&login(third, "a").await, "OWN.x", "2").await, 2);
     third.stop().unwrap();
-    let new = third.dir().join("new");
-    let original = std::mem::replace(&mut third.store, new);
-    copy(&original, &third.store);
+    let original = third.dir().join("clone");
+    copy(&third.store, &original);
+    // A snapshot of its volume would look no different.
     third.launch().unwrap();
-    holds_back(third, "copied or restored").await;
+    let user = login(third, "a").await;
+    let mut pushed = user.subscribe("pushed").await.unwrap();
+    holds_back(third, "out of date").await;
+    user.publish("pushed", "nothing before".into()).await.unwrap();
+    assert_eq!(next(&mut pushed).await.payload, "nothing before");
     first.launch().unwrap();
-    assert_eq!(store(&login(third, "a").await, "OWN.x", "3").await, 3);
-    // Like the clone of a machine, this one has no sign of a copy in its files.
+    assert_eq!(next(&mut pushed).await.subject.as_str(), "OWN.x");
+    assert_eq!(store(&user, "OWN.x", "3").await, 3);
+    // The clone of a machine.
     let mut args = third.args().to_vec();
     let listens = args.iter().position(|arg| arg == "--cluster").unwrap() + 1;
     args[listens] = format!("nats://127.0.0.1:{}", free_ports(1)[0]);
@@ -250,9 +308,5 @@ async fn a_copy_waits_for_the_cluster_and_the_original_does_not() {
     clone.store = original;
     clone.launch().unwrap();
     until(|| clone.log(), || clone.log().contains("Duplicate Server Name"));
-    let log = clone.log();
-    // On a busy machine nobody may have answered in time.
-    if log.find("without a meta leader").is_none_or(|at| log[..at].contains("Duplicate Server")) {
-        holds_back(&clone, "under its name").await;
-    }
+    holds_back(&clone, "under its name").await;
 }

@@ -1,7 +1,7 @@
 //! The file in which a server of a cluster keeps the [`History`] of its store and what it knows
 //! of the others'. It is written in place, so it needs no room; and twice, so that a torn or
 //! damaged copy costs nothing. Both say the same: an older one would make the store look like a
-//! backup. With both damaged it counts as empty, which proves nothing against anybody.
+//! backup. With both damaged it counts as empty, and the store is judged by its log.
 
 use bytes::{BufMut, BytesMut};
 use gust_cluster::doctor::{Fault, Finding};
@@ -20,7 +20,7 @@ pub const REMOVED: &str = "it was removed from the cluster";
 const FILE: &str = "meta/ledger";
 /// Kind of the one frame that a copy holds, with JSON in it.
 const KIND: u8 = 72;
-/// Bytes of a copy: enough for 255 servers, as many as a group can have.
+/// Bytes of a copy: enough for 200 servers.
 const SIZE: usize = 32 << 10;
 
 /// See the module documentation. Stores are named by their ids, hexadecimal.
@@ -35,9 +35,6 @@ pub struct Ledger {
     pub level: u32,
     /// Stores that a rescue gave up.
     pub lost: Vec<String>,
-    /// Which directory held the store when the cluster last took it; 0: not known. A copy of its
-    /// files lies in another one.
-    pub directory: u64,
     /// Why the cluster does not take this store any more.
     pub barred: Option<Finding>,
 }
@@ -78,11 +75,11 @@ impl Ledger {
         }
         if let Some(now) = history.now() {
             let known = [Some(now), told, self.seen.get(node).copied()].into_iter().flatten();
-            let steps = known.filter(|run| run.id == now.id).map(|run| run.steps).max();
+            let latest = known.filter(|run| run.id == now.id).max_by_key(|run| run.steps);
             registry.removed().iter().for_each(|gone| {
                 self.seen.remove(&gone.node);
             });
-            self.seen.insert(node.clone(), Run { steps: steps.unwrap_or(0), ..now });
+            self.seen.insert(node.clone(), Run { origin_lsn: None, ..latest.unwrap_or(now) });
         }
         Ok(())
     }
@@ -91,6 +88,9 @@ impl Ledger {
     pub fn write(&self, disk: &dyn Disk) -> io::Result<()> {
         let (json, mut bytes) = (serde_json::to_vec(self)?, BytesMut::new());
         record::put_frame(&mut bytes, KIND, 0, |b| b.put_slice(&json));
+        if bytes.len() > SIZE {
+            return Err(io::Error::other("it names too many servers"));
+        }
         let whole = disk.open(FILE, OpenMode::ReadWrite).and_then(|file| {
             file.read_exact_at(&mut [0], 2 * SIZE as u64 - 1)?;
             Ok(file)
@@ -126,7 +126,7 @@ mod tests {
         disk.create_dir_all("meta").unwrap();
         disk.sync_dir("").unwrap();
         for id in 0..3 {
-            ledger.history.begin(id);
+            ledger.history.begin(id, None);
             ledger.write(&disk).unwrap();
             disk.set_free(0);
         }

@@ -23,6 +23,7 @@ use gust_jetstream::effect::{Nanos, Nobody};
 use gust_jetstream::registry::FOUNDER;
 use gust_jetstream::stream::{Cx, Facts, Stream};
 use gust_raft::{Committed, EntryKind, Restored};
+use gust_storage::disk::Disk;
 use gust_storage::wal::{Lsn, RecoveryReport, Wal, WalOptions, WalRecord, reach_of};
 use rebuilt::Rejoin;
 use std::collections::{BTreeMap, BTreeSet};
@@ -190,6 +191,11 @@ pub fn open<A: Account>(
         store::remove_deleted(&*disk, &assets, None);
     }
     Ok(Recovered { identity, members, unused, assets, meta, losses, notes, wal, report, clock })
+}
+
+/// An lsn below which the log on `disk` is durable; 0: not known.
+pub fn log_reached(disk: &dyn Disk) -> Lsn {
+    reach_of(disk, REACH).map_or(0, |(_, end)| end)
 }
 
 fn lost_power(identity: &Identity, machine: [u8; 16]) -> bool {

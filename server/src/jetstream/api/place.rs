@@ -116,19 +116,7 @@ impl Request {
         }
         let begun = Instant::now();
         let assets = &self.js.assets;
-        while self.js.is_on_probation() {
-            if let Some(why) =
-                self.js.cluster.as_ref().and_then(|c| c.admission.suspected.lock().clone())
-            {
-                let error = error::cluster_not_avail();
-                let description = format!("{}: {why}", error.description).into();
-                return Err(ApiError { description, ..error });
-            }
-            if begun.elapsed() >= 2 * PATIENCE {
-                return Err(error::cluster_not_avail());
-            }
-            tokio::time::sleep(LOOK).await;
-        }
+        self.await_admission(e).await?;
         let index = self.journey.index.max(assets.index());
         while assets.known() < index && begun.elapsed() < PATIENCE {
             tokio::time::sleep(LOOK).await;
@@ -157,6 +145,28 @@ impl Request {
             // An election or a hand-over is mostly over in a few milliseconds.
             tokio::time::sleep((begun.elapsed() / 4).clamp(LOOK / 5, 10 * LOOK)).await;
         }
+    }
+
+    /// Waits for the cluster to take this server's store. When that is not in sight, all may go on
+    /// but requests for a stream that only this server has.
+    async fn await_admission(&self, e: &Endpoint<'_>) -> Result<(), ApiError> {
+        let (begun, assets) = (Instant::now(), &self.js.assets);
+        let is_own = |a: Asset| a.members.len() <= 1 && a.is_on(assets.replica());
+        while self.js.is_on_probation() {
+            let error = error::cluster_not_avail();
+            match self.js.suspicion() {
+                Some(_) if !assets.find(&self.account.name, e.stream()).is_some_and(is_own) => {
+                    break;
+                }
+                Some(why) if begun.elapsed() >= PATIENCE => {
+                    let description = format!("{}: {why}", error.description).into();
+                    return Err(ApiError { description, ..error });
+                }
+                _ if begun.elapsed() >= 2 * PATIENCE => return Err(error),
+                _ => tokio::time::sleep(LOOK).await,
+            }
+        }
+        Ok(())
     }
 
     /// Whether no majority is connected of the servers that the request needs.

@@ -41,14 +41,11 @@ pub(super) fn process(server: &Server, barred: Option<Finding>) -> Vec<Finding> 
     let board = board.filter(|(cause, _)| barred.is_none() || *cause != Cause::JetStreamOff);
     let mut all: Vec<_> = board.filter_map(|(cause, why)| of_board(server, cause, why)).collect();
     all.extend(barred);
-    let is_own = |name: &String| {
-        server.jetstream.look().as_ref().is_some_and(|js| {
-            js.assets.servers().iter().any(|s| s.name == *name && s.replica == js.assets.replica())
-        })
-    };
+    // Who is not taken itself blames nobody.
+    let is_taken = || server.jetstream.get().is_some_and(|js| !js.is_on_probation());
     if let Some((first, second, at)) = &*server.routes.twins.lock()
         && at.elapsed() < RETRY
-        && (*first != server.name || is_own(first))
+        && (*first != server.name || is_taken())
     {
         let why = format!("it has the same store as {first}: one of them is a copy");
         all.push(admission::refusal(Fault::StoreCopied, second, why));
@@ -60,10 +57,10 @@ pub(super) fn process(server: &Server, barred: Option<Finding>) -> Vec<Finding> 
 pub(super) fn own_copy(server: &Server) -> Option<Finding> {
     let (first, second, _) =
         server.routes.twins.lock().clone().filter(|t| t.2.elapsed() < RETRY)?;
-    let assets = server.jetstream.get()?.assets.clone();
+    let assets = server.jetstream.get().filter(|js| js.is_on_probation())?.assets.clone();
     let owner = assets.servers().into_iter().find(|s| s.replica == assets.replica())?.name;
     let why = format!("its store is a copy of that of {owner}, which runs");
-    // The name can be out of date after a swap: who works with the cluster is no copy.
+    // The name can be out of date after a swap: whom the cluster has taken is no copy.
     (first == server.name && second == owner && assets.leader() == 0)
         .then(|| admission::refusal(Fault::StoreCopied, &first, why))
 }
@@ -300,7 +297,8 @@ impl Look<'_> {
     fn registry(&mut self, survey: &Survey) {
         let assets = &self.js.assets;
         if assets.replica() == 0 {
-            let remedy = "start the servers that its routes name";
+            let remedy = "start the servers that its routes name; a majority of them begins \
+                          without the others after two minutes";
             self.here(Fault::NoQuorum, "it is in no cluster yet".to_owned(), remedy);
         } else if assets.is_forgetful() {
             self.here(Fault::Damage, "its registry of streams lacks changes".to_owned(), HEALS);

@@ -1,8 +1,8 @@
 //! A server that starts does not know yet whether its store is an old one. Streams with replicas
 //! need the others anyway. Those without would acknowledge messages that go into quarantine a
 //! moment later, so what comes for them waits until the registry's leader speaks to this server.
-//! If none does they are served all the same: they must outlive the loss of a majority. Not so
-//! where there is a sign of a copy: the files are new ones, or another server has this one's name.
+//! If none does it is refused, reads too: nothing in a volume's snapshot tells it from the store
+//! itself. A server that was taken once serves until it stops, also as the last one left.
 
 use crate::jetstream::JetStream;
 use crate::server::Server;
@@ -11,7 +11,7 @@ use gust_cluster::doctor::{Fault, Finding};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-/// How long a server waits for a leader.
+/// How long messages wait for a leader.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// To be called before clients and other servers are let in.
@@ -27,16 +27,19 @@ pub(super) struct Probation(Option<Instant>);
 
 /// Why the server goes on waiting for a leader, if it does.
 pub(super) fn suspicion(server: &Server, js: &JetStream) -> Option<Finding> {
-    let cluster =
-        js.cluster.as_ref().filter(|_| js.is_on_probation() && js.assets.leader() == 0)?;
+    if !js.is_on_probation() || js.assets.leader() > 0 {
+        return None;
+    }
     let (kind, sign, remedy) = if server.routes.has_namesake.load(Relaxed) {
         (Fault::StoreCopied, "another server runs under its name", "stop one of both")
-    } else if cluster.admission.is_copy() {
+    } else {
         let remedy =
             "start a majority of the servers; if they are gone for good: `gust cluster rescue`";
-        (Fault::NoQuorum, "its store was copied or restored, and may be out of date", remedy)
-    } else {
-        return None;
+        (
+            Fault::NoQuorum,
+            "it has met no majority since its start, and its store may be out of date",
+            remedy,
+        )
     };
     Some(Finding::new(kind, &server.name, format!("its streams wait: {sign}"), remedy))
 }
@@ -49,21 +52,14 @@ impl Probation {
 
     /// Ends it if it is time; whether it goes on. Not to be called for a store that is barred.
     pub fn lasts(&mut self, server: &Server, js: &JetStream) -> bool {
-        if let Some(cluster) = js.cluster.as_ref().filter(|_| js.assets.leader() > 0) {
-            cluster.admission.confirm();
-        }
         if !js.is_on_probation() {
             return false;
         }
-        if js.assets.leader() == 0 {
-            if self.0.get_or_insert_with(Instant::now).elapsed() < PATIENCE {
-                return true;
-            }
-            if let Some(why) = suspicion(server, js) {
+        if let Some(why) = suspicion(server, js) {
+            if self.0.get_or_insert_with(Instant::now).elapsed() >= PATIENCE {
                 refuse(server, js, &why);
-                return true;
             }
-            tracing::info!("JetStream: serving streams with one replica without a meta leader");
+            return true;
         }
         self.0 = None;
         set(server, js, false);
