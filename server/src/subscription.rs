@@ -64,11 +64,15 @@ impl FilterCell {
         self.on.store(on, Relaxed);
     }
 
+    /// Whether there is a filter.
+    pub fn is_on(&self) -> bool {
+        self.on.load(Relaxed)
+    }
+
     /// Whether a message with this subject may be delivered.
     pub fn passes(&self, subject: &[u8]) -> bool {
         // Most subscriptions have none: they pay for one flag beside `closed`.
-        !self.on.load(Relaxed)
-            || self.filter.load().as_ref().is_none_or(|filter| filter.passes(subject))
+        !self.is_on() || self.filter.load().as_ref().is_none_or(|filter| filter.passes(subject))
     }
 }
 
@@ -202,20 +206,31 @@ impl Subscription {
     }
 
     /// Counts one delivery.
+    #[inline]
     pub fn take(&self) -> Take {
+        match self.take_some(1) {
+            (0, _) => Take::No,
+            (_, false) => Take::Yes,
+            (_, true) => Take::Last,
+        }
+    }
+
+    /// Counts `n` deliveries. Returns how many of them it takes, and whether it ends with these.
+    #[inline]
+    pub fn take_some(&self, n: usize) -> (usize, bool) {
         if self.closed.load(Relaxed) {
-            return Take::No;
+            return (0, false);
         }
         // In the opposite order of `end_after`: one of both sees the other.
-        let n = self.delivered.fetch_add(1, SeqCst) + 1;
+        let before = self.delivered.fetch_add(n as u64, SeqCst);
         let max = self.max.load(SeqCst);
-        if max == 0 || n < max {
-            Take::Yes
-        } else if n == max {
-            self.closed.store(true, Relaxed);
-            Take::Last
-        } else {
-            Take::No
+        match max.saturating_sub(before) {
+            left if max == 0 || left > n as u64 => (n, false),
+            0 => (0, false),
+            left => {
+                self.closed.store(true, Relaxed);
+                (left as usize, true)
+            }
         }
     }
 

@@ -94,6 +94,7 @@ pub struct MessageView<'a> {
 
 impl MessageView<'_> {
     /// Length of this message as an encoded record.
+    #[inline]
     pub fn encoded_len(&self) -> usize {
         MESSAGE_OVERHEAD + self.subject.len() + self.headers.len() + self.payload.len()
     }
@@ -143,9 +144,9 @@ pub fn put_message(out: &mut BytesMut, m: &MessageView<'_>) {
     head[16..24].copy_from_slice(&m.seq.to_le_bytes());
     head[24..].copy_from_slice(&m.ts.to_le_bytes());
     out.extend_from_slice(&head);
-    out.put_slice(m.subject);
-    out.put_slice(m.headers);
-    out.put_slice(m.payload);
+    out.extend_from_slice(m.subject);
+    out.extend_from_slice(m.headers);
+    out.extend_from_slice(m.payload);
     seal(out, start);
 }
 
@@ -180,6 +181,7 @@ pub fn read_frame(buf: &[u8]) -> Result<Frame<'_>, RecordError> {
 
 /// As [`read_frame`] without the checksum: for bytes this process encoded or
 /// verified already.
+#[inline]
 pub fn read_frame_unchecked(buf: &[u8]) -> Result<Frame<'_>, RecordError> {
     if buf.len() < FRAME_HEADER {
         return Err(RecordError::Truncated { have: buf.len(), need: FRAME_HEADER });
@@ -198,6 +200,7 @@ pub fn read_frame_unchecked(buf: &[u8]) -> Result<Frame<'_>, RecordError> {
 
 impl<'a> Frame<'a> {
     /// The message in this frame, if it is one.
+    #[inline]
     pub fn message(&self) -> Result<MessageView<'a>, RecordError> {
         let bad = RecordError::BadBody(self.kind);
         if self.kind != kind::MESSAGE || self.raw.len() < MESSAGE_OVERHEAD {

@@ -91,6 +91,8 @@ pub struct Group {
     /// Last index put into `committed`.
     delivered: u64,
     uncommitted: usize,
+    /// While commits are [held](Group::hold_commits): the last one that followers were told.
+    told: Option<u64>,
     /// Changes of members up to this index are in force.
     members_at: u64,
     /// The last change of members that was applied since the start.
@@ -173,6 +175,7 @@ impl Group {
             held: VecDeque::new(),
             delivered: restored.applied_index,
             uncommitted: 0,
+            told: None,
             members_at,
             changed_at: 0,
             seal: (0, 0, 0),
@@ -352,6 +355,7 @@ impl Group {
         }
         self.propose_entry(Entry { data, ..Entry::default() })?;
         self.uncommitted += len;
+        self.told = self.told.and(Some(self.commit_index()));
         Ok(())
     }
 

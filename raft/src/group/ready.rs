@@ -51,6 +51,30 @@ impl Group {
         std::mem::take(&mut self.committed)
     }
 
+    /// Whether followers learn of a commit only with the next entry or heartbeat, or by
+    /// [`Group::tell_commit`], instead of at once.
+    pub fn hold_commits(&mut self, hold: bool) {
+        if hold != self.told.is_some() {
+            self.tell_commit();
+            self.told = hold.then(|| self.commit_index());
+            self.node.skip_bcast_commit(hold);
+        }
+    }
+
+    /// The first index whose commit is held.
+    pub fn untold_commit(&self) -> Option<u64> {
+        let told = self.told.filter(|told| self.is_leader() && *told < self.commit_index())?;
+        Some(told + 1)
+    }
+
+    /// Tells the followers of commits that are held.
+    pub fn tell_commit(&mut self) {
+        if self.untold_commit().is_some() {
+            self.told = Some(self.commit_index());
+            self.node.raft.bcast_append();
+        }
+    }
+
     /// Messages to peers that may leave now, in order.
     pub fn take_messages(&mut self) -> Vec<Message> {
         if !self.single {

@@ -63,6 +63,10 @@ impl Session {
                 match op {
                     ClientOp::Pub(p) => {
                         self.publish(&p, chunk, account);
+                        if parse::starts_run(&chunk[used..], p.subject) {
+                            let work = enough.saturating_sub(room::work(&self.shard.stats));
+                            used += self.publish_run(&p, &chunk[used..], &limits, work, account);
+                        }
                         if used < chunk.len() && room::work(&self.shard.stats) >= enough {
                             return (used, Some(Stop::Enough));
                         }

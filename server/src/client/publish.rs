@@ -4,10 +4,13 @@ use super::session::Session;
 use crate::account::AccountState;
 use crate::client::Client;
 use crate::clock;
+use crate::deliver::run::Run;
 use crate::deliver::{Message, Origin, used_once};
 use crate::jetstream::api::rights;
+use crate::protocol_log;
+use crate::shard::room;
 use crate::stats::add;
-use crate::subscription::Take;
+use crate::subscription::{Subscription, Take, Target};
 use crate::trace::event::Happened;
 use crate::trace::ingress::Tracing;
 use crate::trace::record::Trace;
@@ -16,7 +19,7 @@ use gust_account::texts::{reserved_publish, reserved_reply};
 use gust_account::{Permissions, ResponseGrants};
 use gust_subject::Renamed;
 use gust_wire::client::encode;
-use gust_wire::client::{ErrText, PubOp};
+use gust_wire::client::{ErrText, Limits, PubOp, parse};
 use hashbrown::HashMap;
 use std::sync::Arc;
 
@@ -24,6 +27,8 @@ use std::sync::Arc;
 const MAX_VERDICTS: usize = 1024;
 /// Bytes of reply grants per connection. Full: the oldest are forgotten.
 const GRANT_BYTES: usize = 1 << 20;
+/// Most messages of a run: they stay in the first cache while each receiver copies them.
+const LONGEST_RUN: usize = 128;
 
 /// Publish rights of one connection, with the verdicts it asked for already.
 #[derive(Default)]
@@ -94,6 +99,51 @@ impl Session {
         }
     }
 
+    /// Handles the publishes at the start of `rest` that have the subject of the `last` one, up to
+    /// about so much [`work`](room::work). Returns the bytes they took.
+    pub fn publish_run(
+        &mut self,
+        last: &PubOp<'_>,
+        rest: &[u8],
+        limits: &Limits,
+        work: u64,
+        account: &Arc<AccountState>,
+    ) -> usize {
+        if !self.is_routine(last.subject) {
+            return 0;
+        }
+        let found = self.cache.lookup(&account.interest, last.subject);
+        // Others may leave a request to be answered with 503.
+        let is_stored =
+            matches!(&found.plain[..], [only] if matches!(only.target, Target::Stream { .. }));
+        let replies: fn(&[u8]) -> bool = if is_stored { |r| !reserved_reply(r) } else { |_| false };
+        let copies =
+            found.plain.len() + found.queues.len() + found.remote.len() + found.leafs.len();
+        let most = room::messages_in(work, copies, last.payload.len()).min(LONGEST_RUN);
+        let mut all = Vec::new();
+        let used = parse::run(rest, last.subject, limits, most, replies, &mut all);
+        let (count, bytes) = (all.len() as u64, all.iter().map(|m| m.size() as u64).sum());
+        add(&self.shard.stats.in_msgs, count);
+        add(&self.shard.stats.in_bytes, bytes);
+        self.client.count_in(count, bytes);
+        let (shard, origin) = (&self.shard, Origin::Client(&self.client));
+        let run =
+            Run { shard, account, found, origin, to: b"", streamed: self.streaming && !is_stored };
+        self.fullest = self.fullest.max(run.deliver(&all));
+        used
+    }
+
+    /// Whether a publish to `subject` is allowed, goes there unchanged, and nobody is told of it.
+    fn is_routine(&self, subject: &[u8]) -> bool {
+        let is_told = self.verbose || self.pedantic || protocol_log::is_on();
+        let is_special =
+            subject.starts_with(b"$JS.") || used_once(subject) || self.is_reserved(subject);
+        !is_told
+            && !is_special
+            && self.identity.as_ref().is_none_or(|id| id.account.mappings.is_empty())
+            && (self.rights.permissions.is_none() || self.rights.verdicts.contains_key(subject))
+    }
+
     fn publish_traced(
         &mut self,
         op: &PubOp<'_>,
@@ -150,6 +200,7 @@ impl Session {
 
     /// The subject without this server's JetStream domain, if it has it: an
     /// import every account has when a domain is configured.
+    #[inline]
     pub fn out_of_domain(&self, subject: &[u8]) -> Option<Bytes> {
         if !subject.starts_with(b"$JS.") {
             return None;
@@ -229,18 +280,16 @@ impl Session {
 
     /// 503 to the requester, if it listens for the reply on this connection.
     fn no_responder(&self, subject: &[u8], reply: &[u8], account: &Arc<AccountState>) {
-        let mut found = self.shard.scratch.take();
-        account.interest.read().matches(reply, &mut found);
-        let mine =
-            found.plain.iter().find(|s| s.client().is_some_and(|c| c.cid == self.client.cid));
-        let taken = mine.map_or(Take::No, |sub| sub.take());
+        let is_mine = |s: &&Arc<Subscription>| s.client().is_some_and(|c| c.cid == self.client.cid);
+        let mine = self
+            .shard
+            .with_matches(account, reply, |found| found.plain.iter().find(is_mine).cloned());
+        let taken = mine.as_ref().map_or(Take::No, |sub| sub.take());
         if let Some(sub) = mine.filter(|_| taken != Take::No) {
             self.send(|out| encode::no_responders(out, reply, &sub.sid, subject));
             if taken == Take::Last {
-                self.shard.used_up(account, sub, &self.client);
+                self.shard.used_up(account, &sub, &self.client);
             }
         }
-        found.clear();
-        self.shard.scratch.replace(found);
     }
 }

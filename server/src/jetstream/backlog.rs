@@ -39,17 +39,22 @@ impl Backlog {
         }
     }
 
-    /// Whether `account` may send this to a stream now; counted if not. It may have as
+    /// Whether `account` may send this to a stream now. It may have as
     /// much under way as is left for all others, so that nobody takes everything; with acks
     /// twice that, or who publishes a lot could not get rid of what is delivered.
-    pub fn admits(&self, account: &AccountState, call: &StreamCall) -> bool {
+    pub fn has_room(&self, account: &AccountState, call: &StreamCall) -> bool {
         let own = account.jetstream.waiting.load(Relaxed).max(0) as usize;
         let left = self.limit.saturating_sub(self.used.load(Relaxed));
         let share = match call {
             StreamCall::Publish | StreamCall::Pull(_) | StreamCall::Direct => left,
             StreamCall::Ack | StreamCall::Flow(_) | StreamCall::Inbound(_) => left * 2,
         };
-        let admitted = left > 0 && own <= share;
+        left > 0 && own <= share
+    }
+
+    /// The same; counted if not.
+    pub fn admits(&self, account: &AccountState, call: &StreamCall) -> bool {
+        let admitted = self.has_room(account, call);
         if !admitted {
             self.refused.fetch_add(1, Relaxed);
         }

@@ -6,6 +6,7 @@ use crate::shard::Shard;
 use crate::shard::mailbox::Mail;
 use gust_jetstream::error::{self, ApiError};
 use gust_node::{StreamCall, StreamMail, TOO_MANY};
+use gust_wire::run::{Parts, SMALL};
 use std::sync::Arc;
 
 impl Shard {
@@ -29,11 +30,34 @@ impl Shard {
             crate::jetstream::api::refuse(self, account, m.reply, &why);
             return true;
         }
+        let Message { subject, reply, headers, payload, .. } = *m;
+        let parts = Parts { subject, reply, headers, payload };
+        if parts.size() <= SMALL {
+            self.pack(shard, group, call, &[parts]);
+            return true;
+        }
         let OwnedMessage { subject, reply, headers, payload } = m.to_owned_message();
         let call = call.clone();
         let mail = StreamMail { group, call, subject, reply, headers, payload, telling: None };
-        self.mail(shard, Mail::Stream(mail));
+        self.mail(shard, Mail::Stream(Box::new(mail)));
         true
+    }
+
+    /// Mails a run of publishes. False: there may be a [refusal](Shard::refusal), and none was mailed.
+    pub(crate) fn store_run(
+        &self,
+        shard: usize,
+        group: u64,
+        run: &[Parts<'_>],
+        account: &AccountState,
+    ) -> bool {
+        let is_welcome = run.iter().all(|m| m.headers.is_empty())
+            && self.server.backlog.has_room(account, &StreamCall::Publish)
+            && self.server.jetstream.look().as_ref().is_some_and(|js| !js.lane.state.is_fenced());
+        if is_welcome {
+            self.pack(shard, group, &StreamCall::Publish, run);
+        }
+        is_welcome
     }
 
     /// Why a message is not published to the stream `group`, if there is a reason.

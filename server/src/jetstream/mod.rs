@@ -17,6 +17,7 @@ pub mod checkpoint;
 pub(crate) mod claims;
 pub mod cluster;
 pub mod copy;
+mod effects;
 mod elections;
 pub mod encryption;
 mod facts;

@@ -2,10 +2,11 @@
 
 use super::bindings::Bindings;
 use super::cluster::{self, Cluster};
+use super::effects::{go_together, send_one, send_replies, send_run};
 use super::{JetStream, copy, elections, origin, recovery};
 use crate::account::AccountState;
 use crate::clock;
-use crate::deliver::{Message, Origin};
+use crate::deliver::Message;
 use crate::health::Cause;
 use crate::server::Server;
 use crate::shard::Shard;
@@ -20,7 +21,7 @@ use gust_node::assets::META_GROUP;
 use gust_node::engine::{Engine, Input, Next};
 use gust_node::io::{Account, Around, Effects, Output, Outputs, Submission, Tier, Told};
 use gust_node::store::remove_deleted;
-use gust_node::{Room, StreamCall, StreamMail, Unused};
+use gust_node::{Parcel, Room, StreamCall, StreamMail, Unused};
 use gust_raft::Ticket;
 use gust_raft::eraftpb::{self, MessageType};
 use gust_storage::wal::Lsn;
@@ -44,6 +45,8 @@ pub struct Streams {
     engine: RefCell<Engine<AccountState>>,
     outputs: RefCell<Outputs<AccountState>>,
     bindings: RefCell<Bindings>,
+    /// The engine was stepped since its last turn.
+    has_input: Cell<bool>,
     /// The facts for file streams and for memory streams, looked up once for a run of messages.
     facts: [Cell<Option<Facts>>; 2],
     /// Messages that are [held back](Shard::hold_back) and their bytes, while that is so.
@@ -270,6 +273,15 @@ impl Shard {
         self.schedule();
     }
 
+    /// The same for many.
+    pub fn take_parcel(&self, parcel: Parcel) {
+        if self.streams.held.borrow().is_some() {
+            return parcel.unpack().for_each(|mail| self.take_in(mail));
+        }
+        self.step(|engine, io| engine.input(io, Input::Parcel(parcel)));
+        self.schedule();
+    }
+
     /// From now on messages for streams that only this server has wait, or those that did go on.
     pub fn hold_back(&self, is_on: bool) {
         let (held, _) = self.streams.held.replace(is_on.then(<_>::default)).unwrap_or_default();
@@ -321,17 +333,18 @@ impl Shard {
         self.schedule();
     }
 
-    /// Runs the streams that have something to do.
-    pub fn run_streams(&self) {
+    /// Runs the streams that have something to do. Whether they want another turn at once.
+    pub fn run_streams(&self) -> bool {
         loop {
             let next = self.step(Engine::turn);
+            self.streams.has_input.set(false);
             self.execute();
             match next {
-                Next::Now => {}
-                Next::Again => return self.schedule(),
-                Next::At(at) => return self.timers.borrow().arm(at),
-                Next::Idle => return,
+                Next::Now => continue,
+                Next::At(at) => self.timers.borrow().arm(at),
+                Next::Again | Next::Idle => {}
             }
+            return next == Next::Again || self.streams.has_input.get();
         }
     }
 
@@ -354,6 +367,7 @@ impl Shard {
 
     #[inline]
     fn step<T>(&self, f: impl FnOnce(&mut Engine<AccountState>, &mut Io<'_>) -> T) -> T {
+        self.streams.has_input.set(true);
         let mut out = self.streams.outputs.borrow_mut();
         let mut io = Io { around: self, out: &mut out };
         f(&mut self.streams.engine.borrow_mut(), &mut io)
@@ -519,11 +533,12 @@ impl Shard {
 
     fn execute_effects(&self, effects: Effects<AccountState>) {
         let Effects { account, group, mut list } = effects;
-        // A run of deliveries to one subject needs one look-up.
-        let same_way = |a: &Effect, b: &Effect| matches!((a, b), (Effect::Publish(a), Effect::Publish(b)) if a.to == b.to);
-        for run in list.chunk_by(same_way) {
+        for run in list.chunk_by(go_together) {
             match &run[0] {
-                Effect::Publish(o) | Effect::Request(o) => send_out(self, &account, &o.to, run),
+                Effect::Publish(o) if run.len() > 1 => send_run(self, &account, &o.to, run),
+                Effect::Publish(o) => send_one(self, &account, o, false),
+                Effect::Request(o) => send_one(self, &account, o, true),
+                Effect::Replies(replies) => send_replies(self, &account, replies),
                 Effect::Advise { subject, payload } => {
                     let m = Message::new(subject, b"", b"", payload);
                     self.publish(&account, subject, &m, b"");
@@ -542,19 +557,6 @@ impl Shard {
         list.clear();
         self.streams.outputs.borrow_mut().reuse(list);
     }
-}
-
-/// Delivers the messages of `run`, which all go `to` one subject.
-fn send_out(shard: &Shard, account: &Arc<AccountState>, to: &[u8], run: &[Effect]) {
-    shard.with_matches(account, to, |found| {
-        for effect in run {
-            let (Effect::Publish(o) | Effect::Request(o)) = effect else { continue };
-            let subject = if o.subject.is_empty() { to } else { &o.subject };
-            let mut m = Message::new(subject, &o.reply, &o.headers, &o.payload);
-            (m.to, m.owner, m.asks) = (to, Some(&o.payload), matches!(effect, Effect::Request(_)));
-            shard.deliver(account, found, &m, Origin::Server, &o.queue);
-        }
-    });
 }
 
 /// Runs `f` on a thread that serves no clients.

@@ -173,12 +173,7 @@ impl Incoming {
             hand.sum.fullest
         };
         let fullest = if once {
-            let mut found = shard.scratch.take();
-            account.interest.read().matches(m.to, &mut found);
-            let fullest = deliver(&found);
-            found.clear();
-            shard.scratch.replace(found);
-            fullest
+            shard.with_matches(account, m.to, deliver)
         } else {
             deliver(session.cache.lookup(&account.interest, m.to))
         };

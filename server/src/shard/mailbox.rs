@@ -8,7 +8,7 @@
 
 use crate::jetstream::backlog::Backlog;
 use crate::shard::Shard;
-use gust_node::StreamMail;
+use gust_node::{Parcel, StreamMail};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -20,7 +20,9 @@ pub type Call = Box<dyn FnOnce(&Shard) + Send>;
 /// One piece of mail.
 pub enum Mail {
     /// For a stream.
-    Stream(StreamMail),
+    Stream(Box<StreamMail>),
+    /// For streams, and small.
+    Parcel(Parcel),
     /// Run this here.
     Call(Call),
 }
@@ -109,7 +111,13 @@ impl Mail {
     pub fn size(&self) -> usize {
         match self {
             Mail::Stream(m) => m.size(),
+            Mail::Parcel(parcel) => parcel.size(),
             Mail::Call(_) => 0,
         }
+    }
+
+    /// Messages or calls in it.
+    pub fn count(&self) -> usize {
+        if let Mail::Parcel(parcel) = self { parcel.count() } else { 1 }
     }
 }

@@ -7,6 +7,7 @@
 //! collects whatever arrives while this one runs.
 
 use crate::clock::Rng;
+use crate::deliver::Matched;
 use crate::jetstream::api::queue::Requests;
 use crate::jetstream::shell::Streams;
 use crate::server::Server;
@@ -14,12 +15,12 @@ use crate::shard::flushes::Flushes;
 use crate::shard::mailbox::Mail;
 use crate::shard::timer::Timers;
 use crate::stats::LocalStats;
-use crate::subscription::Subscription;
 use crate::wake::Written;
 use bytes::BytesMut;
 use gust_edge::outbound::{Finish, Flushed};
 use gust_edge::reason::CloseReason;
-use gust_interest::MatchResult;
+use gust_node::{Parcel, StreamCall};
+use gust_wire::run::Parts;
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::{Rc, Weak};
@@ -62,8 +63,8 @@ pub struct Shard {
     pub streams: Streams,
     /// JetStream API requests of the connections here.
     pub api: Requests,
-    /// Result buffer for uncached matches.
-    pub scratch: RefCell<MatchResult<Arc<Subscription>>>,
+    /// For [`Shard::with_matches`].
+    pub matched: RefCell<Option<Box<Matched>>>,
     /// Held for one step of a TLS handshake; see [`gust_edge::tls::handshake`].
     pub handshakes: tokio::sync::Mutex<()>,
     /// Connection timers.
@@ -91,7 +92,7 @@ impl Shard {
             rng: Rng::new(),
             pace: room::Pace::default(),
             stats: LocalStats::default(),
-            scratch: RefCell::default(),
+            matched: RefCell::default(),
             handshakes: tokio::sync::Mutex::new(()),
             timers: RefCell::default(),
             line: Semaphore::new(ABREAST),
@@ -151,6 +152,18 @@ impl Shard {
         self.schedule();
     }
 
+    /// The same for small messages to the stream of `group`.
+    pub fn pack(&self, shard: usize, group: u64, call: &StreamCall, mut run: &[Parts<'_>]) {
+        let outbox = &mut self.outboxes.borrow_mut()[shard];
+        while !run.is_empty() {
+            match outbox.last_mut() {
+                Some(Mail::Parcel(open)) if !open.is_full() => run = open.fill(group, call, run),
+                _ => outbox.push(Mail::Parcel(Parcel::default())),
+            }
+        }
+        self.schedule();
+    }
+
     /// Asks for a turn after the tasks that are ready now.
     pub fn schedule(&self) {
         if !self.scheduled.replace(true) {
@@ -175,7 +188,6 @@ impl Shard {
     }
 
     fn run_turn(self: &Rc<Self>, inbox: &mut VecDeque<Mail>) {
-        self.scheduled.set(false);
         self.server.shard(self.id).take_first().into_iter().for_each(|call| call(self));
         // What this shard mailed to itself may follow from what others sent before, such as
         // a question to a stream from the stream itself: it comes behind.
@@ -186,16 +198,20 @@ impl Shard {
             inbox.extend(own.drain(..));
             own.shrink_to(4 * MAILS);
         }
-        let mut taken = 0;
-        for _ in 0..inbox.len().min(MAILS) {
-            let Some(mail) = inbox.pop_front() else { break };
+        let (mut taken, mut count) = (0, 0);
+        while count < MAILS
+            && let Some(mail) = inbox.pop_front()
+        {
+            count += mail.count();
             taken += mail.size();
             self.handle(mail);
         }
-        if !inbox.is_empty() {
+        let more = self.run_streams();
+        // What asked for a turn so far is served by the rest of this one.
+        self.scheduled.set(false);
+        if more || !inbox.is_empty() {
             self.schedule();
         }
-        self.run_streams();
         self.server.backlog.settle(taken);
         {
             let mut boxes = self.outboxes.borrow_mut();
@@ -207,6 +223,7 @@ impl Shard {
                 }
             }
         }
+        self.matched.borrow_mut().iter_mut().for_each(|matched| matched.clear());
         // First the books: who got a message and then looks finds it counted.
         self.stats.report(&self.server.stats);
         self.flush_touched(self.going_on.get() > 0);
@@ -224,7 +241,8 @@ impl Shard {
 
     fn handle(&self, mail: Mail) {
         match mail {
-            Mail::Stream(m) => self.take_in(m),
+            Mail::Stream(m) => self.take_in(*m),
+            Mail::Parcel(parcel) => self.take_parcel(parcel),
             Mail::Call(f) => f(self),
         }
     }

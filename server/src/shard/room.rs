@@ -92,6 +92,11 @@ pub fn work(stats: &LocalStats) -> u64 {
     came + 2 * went + (bytes + routed) / 1024 + CONTROL * stats.control.get()
 }
 
+/// How many messages of `size` bytes, with so many `copies` each, are that much [`work`].
+pub fn messages_in(work: u64, copies: usize, size: usize) -> usize {
+    work as usize / (1 + 2 * copies + (1 + copies) * size / 1024)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

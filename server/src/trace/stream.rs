@@ -39,5 +39,5 @@ pub fn publish(
         payload: m.own(m.payload),
         telling: Some(telling),
     };
-    shard.mail(at, Mail::Stream(mail));
+    shard.mail(at, Mail::Stream(Box::new(mail)));
 }

@@ -156,7 +156,11 @@ impl Disk for RealDisk {
             OpenMode::Create => o.write(true).create(true).truncate(false),
             OpenMode::Truncate => o.write(true).create(true).truncate(true),
         };
-        Ok(Arc::new(RealFile(o.open(path)?)))
+        let file = o.open(path)?;
+        // Spares each read a look at the clock. Only the owner of a file may.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::fs::fcntl_setfl(&file, rustix::fs::OFlags::NOATIME);
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn open_direct(&self, path: &str, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {

@@ -354,7 +354,7 @@ impl Shell {
     fn execute(&mut self, shard: usize, output: Output<Everybody>) {
         match output {
             Output::Effects(effects) => {
-                for effect in effects.list {
+                for effect in effects.list.into_iter().flat_map(Effect::unpack) {
                     // Advisories have no listener here, and nothing is mirrored.
                     if let Effect::Publish(o) = effect {
                         self.events.push_back(Event::Sent(effects.group, o));

@@ -241,6 +241,25 @@ impl Outbound {
         self.push_parts(head, headers, payload, b"\r\n", shared, held)
     }
 
+    /// As [`Outbound::push_message`] for so many `messages`, which `encode` writes whole; it returns
+    /// the bytes of their headers and payloads.
+    pub fn push_run(
+        &self,
+        messages: usize,
+        held: bool,
+        encode: impl FnOnce(&mut Vec<u8>) -> usize,
+    ) -> (Pushed, usize) {
+        let mut q = self.queue.lock();
+        if q.closed {
+            return (Pushed::Closed, 0);
+        }
+        let before = q.tail.len();
+        q.message_bytes += encode(&mut q.tail) as u64;
+        q.messages += messages as u64;
+        q.bytes += q.tail.len() - before;
+        (self.after_push(&mut q, held), q.bytes)
+    }
+
     /// As [`Outbound::push_message`], with `end` behind the payload.
     #[inline]
     pub fn push_parts(
@@ -358,6 +377,9 @@ impl Outbound {
             while let Some(c) = chunks.pop_back() {
                 q.chunks.push_front(c);
             }
+            if q.chunks.capacity() == 0 && chunks.capacity() <= MAX_SLICES {
+                q.chunks = chunks;
+            }
             q.offset = offset;
             match wrote.end {
                 WriteEnd::Done => {
@@ -390,6 +412,7 @@ impl Outbound {
         let mut q = self.queue.lock();
         if q.tail.is_empty() {
             q.tail = Vec::new();
+            q.chunks.shrink_to_fit();
         }
     }
 

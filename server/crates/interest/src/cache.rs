@@ -48,6 +48,40 @@ impl<S> Entry<S> {
     }
 }
 
+/// One result, for subjects that are used once but mostly [alike](MatchResult::holds_for).
+#[derive(Debug)]
+pub struct LastMatch<S> {
+    subject: Vec<u8>,
+    result: MatchResult<S>,
+    valid: Option<(u8, Generation)>,
+}
+
+impl<S> Default for LastMatch<S> {
+    fn default() -> Self {
+        Self { subject: Vec::new(), result: MatchResult::default(), valid: None }
+    }
+}
+
+impl<S: Clone> LastMatch<S> {
+    /// Who gets a message on `literal`. [Clear](LastMatch::clear) it before using another sublist.
+    pub fn lookup(&mut self, list: &SharedSublist<S>, literal: &[u8]) -> &MatchResult<S> {
+        let is_fresh = self.valid.is_some_and(|(stripe, was)| was == list.current(stripe));
+        if !is_fresh || !self.result.holds_for(&self.subject, literal) {
+            let (stripe, locked) = (list.stripe(literal), list.read());
+            locked.matches(literal, &mut self.result);
+            self.valid = Some((stripe, list.current(stripe)));
+            literal.clone_into(&mut self.subject);
+        }
+        &self.result
+    }
+
+    /// Lets go of the subscriptions.
+    pub fn clear(&mut self) {
+        self.valid = None;
+        self.result.clear();
+    }
+}
+
 /// Counts since the cache was made, for `/subsz`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CacheStats {
@@ -83,7 +117,8 @@ impl<S: Clone> MatchCache<S> {
     /// Who gets a message on `literal`. Always use it with the same sublist.
     pub fn lookup(&mut self, list: &SharedSublist<S>, literal: &[u8]) -> &Arc<MatchResult<S>> {
         let fresh = |e: &Entry<S>| e.generation == list.current(e.stripe);
-        let in_last = self.last.as_ref().is_some_and(|(s, e)| s == literal && fresh(e));
+        let in_last =
+            self.last.as_ref().is_some_and(|(s, e)| e.result.holds_for(s, literal) && fresh(e));
         if in_last {
             self.stats.hits += 1;
         } else {

@@ -15,7 +15,7 @@ pub mod sublist;
 mod sublist_test;
 mod walk;
 
-pub use cache::{CacheStats, MatchCache};
+pub use cache::{CacheStats, LastMatch, MatchCache};
 pub use pick::pick;
 pub use remote::Announced;
 pub use result::{MatchResult, QueueMatch, RemoteMatch};

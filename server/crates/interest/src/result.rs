@@ -1,5 +1,6 @@
 //! Who gets a message.
 
+use crate::sublist::count_tokens;
 use bytes::Bytes;
 
 /// All plain subscriptions that match, and the members of every queue group that
@@ -14,6 +15,8 @@ pub struct MatchResult<S> {
     pub remote: Vec<RemoteMatch<S>>,
     /// Interest behind leafnodes, plain and of queue groups.
     pub leafs: Vec<S>,
+    /// Where the subject's last tokens begin that only wildcards could match, and how many they are.
+    pub tail: Option<(usize, usize)>,
 }
 
 /// A queue group: its members on all matching subjects together. It has at least one,
@@ -41,7 +44,13 @@ pub struct RemoteMatch<S> {
 
 impl<S> Default for MatchResult<S> {
     fn default() -> Self {
-        MatchResult { plain: Vec::new(), queues: Vec::new(), remote: Vec::new(), leafs: Vec::new() }
+        MatchResult {
+            plain: Vec::new(),
+            queues: Vec::new(),
+            remote: Vec::new(),
+            leafs: Vec::new(),
+            tail: None,
+        }
     }
 }
 
@@ -52,6 +61,23 @@ impl<S> MatchResult<S> {
             && self.queues.is_empty()
             && self.remote.is_empty()
             && self.leafs.is_empty()
+    }
+
+    /// Whether no other server is interested.
+    pub fn is_local(&self) -> bool {
+        self.remote.is_empty()
+            && self.leafs.is_empty()
+            && self.queues.iter().all(|q| q.remote.is_empty())
+    }
+
+    /// Whether this result for `subject` is sure to be that for `other` too, as for the inboxes of a
+    /// client or the keys of a bucket.
+    #[inline]
+    pub fn holds_for(&self, subject: &[u8], other: &[u8]) -> bool {
+        let Some((at, tokens)) = self.tail else { return subject == other };
+        other.split_at_checked(at).is_some_and(|(head, tail)| {
+            subject.starts_with(head) && count_tokens(tail) == Some(tokens)
+        })
     }
 
     /// Subscriptions of this server in the result, queue members included.
@@ -81,6 +107,7 @@ impl<S> MatchResult<S> {
         self.queues.clear();
         self.remote.clear();
         self.leafs.clear();
+        self.tail = None;
     }
 
     /// Bytes of the lists, without what an `S` points at.

@@ -332,10 +332,21 @@ impl<S> Sublist<S> {
     /// Calls `visit` for every node whose subscriptions match the published
     /// `literal`, until it returns true; whether it did. Empty tokens match
     /// nothing, `*` and `>` are names here (contract/core.md §1.6).
-    fn any_match<'a>(&'a self, literal: &[u8], mut visit: impl FnMut(&'a Node<S>) -> bool) -> bool {
-        if has_empty_token(literal) {
-            return false;
+    fn any_match<'a>(&'a self, literal: &[u8], visit: impl FnMut(&'a Node<S>) -> bool) -> bool {
+        self.descend(literal, visit).is_none()
+    }
+
+    /// The same; `None`: it did. Else the bytes of the last tokens that were compared with no name.
+    /// The first one never counts: it decides the [generation](crate::SharedSublist).
+    fn descend<'a>(
+        &'a self,
+        literal: &[u8],
+        mut visit: impl FnMut(&'a Node<S>) -> bool,
+    ) -> Option<usize> {
+        if count_tokens(literal).is_none() {
+            return Some(0);
         }
+        let mut unread = usize::MAX;
         // Only where both a name and `*` lead on is there something to come back to.
         let mut later: SmallVec<[(u32, Tokens<'_>); 16]> = SmallVec::new();
         let mut next = Some((ROOT, tokens(literal)));
@@ -343,12 +354,15 @@ impl<S> Sublist<S> {
             let node = &self.nodes[at as usize];
             let Some(token) = it.next() else {
                 if visit(node) {
-                    return true;
+                    return None;
                 }
                 continue;
             };
             if node.rest != NONE && visit(&self.nodes[node.rest as usize]) {
-                return true;
+                return None;
+            }
+            if at == ROOT || node.names.is_some() {
+                unread = unread.min(it.rest().map_or(0, <[u8]>::len));
             }
             next = (node.one != NONE).then(|| (node.one, it.clone()));
             if let Some(child) = node.named(token)
@@ -357,7 +371,7 @@ impl<S> Sublist<S> {
                 later.push(wild);
             }
         }
-        false
+        Some(unread)
     }
 
     /// Whether any subscription matches `literal`, here or on another server.
@@ -386,7 +400,7 @@ impl<S: Clone> Sublist<S> {
     /// Fills `out` (emptied first) with the subscriptions that match `literal`.
     pub fn matches(&self, literal: &[u8], out: &mut MatchResult<S>) {
         out.clear();
-        self.any_match(literal, |node| {
+        let unread = self.descend(literal, |node| {
             out.plain.extend(node.plain.list().iter().map(|(_, s)| s.clone()));
             for (name, members) in node.queues() {
                 let members = members.list().iter().map(|(_, s)| s.clone());
@@ -397,18 +411,33 @@ impl<S: Clone> Sublist<S> {
             }
             false
         });
+        let at = literal.len() - unread.unwrap_or(0);
+        out.tail = count_tokens(&literal[at..]).map(|tokens| (at, tokens));
     }
 }
 
-/// Whether a subject is empty, or has a dot at an end or next to another. Without an early
-/// exit, so that the compiler compares many bytes at once.
-#[inline]
-fn has_empty_token(subject: &[u8]) -> bool {
-    let (Some((first, rest)), Some(last)) = (subject.split_first(), subject.last()) else {
-        return true;
-    };
-    let at_an_end = *first == SEP || *last == SEP;
-    subject.iter().zip(rest).fold(at_an_end, |found, (a, b)| found | (*a == SEP) & (*b == SEP))
+/// The tokens of a subject; `None` if one of them is empty. Eight bytes at a time: subjects are
+/// too short for vectors.
+pub(crate) fn count_tokens(subject: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::MAX / 255;
+    const LOW: u64 = ONES * 0x7f;
+    let (words, rest) = subject.as_chunks::<8>();
+    let (mut tokens, mut after_dot, mut empty) = (1, 1, 0);
+    for word in words {
+        let x = u64::from_le_bytes(*word) ^ (ONES * u64::from(SEP));
+        // 1 in each byte that is a dot.
+        let dots = !(((x & LOW) + LOW) | x | LOW) >> 7;
+        empty |= dots & (dots << 8 | after_dot);
+        tokens += dots.wrapping_mul(ONES) >> 56;
+        after_dot = dots >> 56;
+    }
+    for byte in rest {
+        let dot = u64::from(*byte == SEP);
+        empty |= dot & after_dot;
+        tokens += dot;
+        after_dot = dot;
+    }
+    (empty | after_dot == 0).then_some(tokens as usize)
 }
 
 /// What one token of a subscription is.

@@ -245,3 +245,30 @@ proptest! {
         prop_assert_eq!(n, model.0.len());
     }
 }
+
+proptest::proptest! {
+    #[test]
+    fn tokens_are_counted_as_they_are_split(subject in "[./a-c\u{ae}]{0,30}") {
+        let tokens: Vec<_> = subject.split('.').collect();
+        let expected = (!tokens.contains(&"")).then_some(tokens.len());
+        assert_eq!(crate::sublist::count_tokens(subject.as_bytes()), expected);
+    }
+
+    #[test]
+    fn a_result_is_reused_only_where_it_is_the_same(
+        steps in proptest::collection::vec(
+            (r"([ab*]\.){0,2}[ab*>]", proptest::collection::vec(r"[ab](\.[ab]{0,2}){0,3}", 30)),
+            1..6,
+        ),
+    ) {
+        let (list, mut last) = (crate::SharedSublist::new(1), crate::LastMatch::default());
+        let mut fresh = crate::MatchResult::default();
+        for (id, (filter, subjects)) in (0..).zip(steps) {
+            list.insert(filter.as_bytes(), b"", id, id);
+            for subject in subjects {
+                list.read().matches(subject.as_bytes(), &mut fresh);
+                assert_eq!(last.lookup(&list, subject.as_bytes()).plain, fresh.plain, "{subject}");
+            }
+        }
+    }
+}

@@ -1,10 +1,10 @@
 //! Decimal numbers in subjects and headers, without formatting machinery.
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 /// Appends a number.
 pub fn put(out: &mut BytesMut, v: u64) {
-    out.put_slice(itoa::Buffer::new().format(v).as_bytes());
+    out.extend_from_slice(itoa::Buffer::new().format(v).as_bytes());
 }
 
 /// Reads a number: digits only, no sign, no overflow.

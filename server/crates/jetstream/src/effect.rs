@@ -3,6 +3,7 @@
 
 use crate::config::taker::Taker;
 use bytes::Bytes;
+use gust_wire::run::{Packed, Parts};
 
 /// Nanoseconds since the Unix epoch, UTC. Passed in by the shell.
 pub type Nanos = i64;
@@ -12,6 +13,8 @@ pub type Nanos = i64;
 pub enum Effect {
     /// Publish to the account's interest as the server itself.
     Publish(Outgoing),
+    /// As [`Effect::Publish`] for small answers, each to its subject.
+    Replies(Packed),
     /// As [`Effect::Publish`], for what asks: only this do the services of a server answer.
     /// Whoever chooses where messages are sent could else have them ask in his place.
     Request(Outgoing),
@@ -52,6 +55,19 @@ pub enum Effect {
     },
 }
 
+impl Effect {
+    /// The same with one [`Effect::Publish`] for each of [`Effect::Replies`].
+    pub fn unpack(self) -> Vec<Effect> {
+        let Effect::Replies(replies) = self else { return vec![self] };
+        let own = |m: Parts<'_>| {
+            let [to, headers, payload] =
+                [m.subject, m.headers, m.payload].map(Bytes::copy_from_slice);
+            Effect::Publish(Outgoing { to, headers, payload, ..Outgoing::default() })
+        };
+        replies.to_vec().into_iter().map(own).collect()
+    }
+}
+
 /// What became of a traced message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Traced {
@@ -64,7 +80,7 @@ pub struct Traced {
 }
 
 /// A message on its way to the account's interest.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outgoing {
     /// Subject that decides who receives it.
     pub to: Bytes,
@@ -79,6 +95,15 @@ pub struct Outgoing {
     pub payload: Bytes,
     /// Deliver only to subscribers of this queue group (`deliver_group`), or empty.
     pub queue: Bytes,
+}
+
+impl Outgoing {
+    /// What the receiver sees.
+    #[inline]
+    pub fn parts(&self) -> Parts<'_> {
+        let subject = if self.subject.is_empty() { &self.to } else { &self.subject };
+        Parts { subject, reply: &self.reply, headers: &self.headers, payload: &self.payload }
+    }
 }
 
 /// Who listens in the stream's account; asked before a delivery.

@@ -35,6 +35,9 @@ pub const TOO_MANY: &[u8] = b"NATS/1.0 429 Too Many Requests\r\n\r\n";
 /// The same to a message that no stream has taken: clients may send it again.
 pub const NO_RESPONDERS: &[u8] = b"NATS/1.0 503\r\n\r\n";
 
+/// Bytes that a waiting message counts for besides its own.
+pub(crate) const MAIL: usize = 64;
+
 /// A message for a stream.
 #[derive(Debug)]
 pub struct StreamMail {
@@ -57,7 +60,7 @@ pub struct StreamMail {
 impl StreamMail {
     /// Bytes it takes while it waits.
     pub fn size(&self) -> usize {
-        self.subject.len() + self.reply.len() + self.headers.len() + self.payload.len() + 64
+        self.subject.len() + self.reply.len() + self.headers.len() + self.payload.len() + MAIL
     }
 }
 

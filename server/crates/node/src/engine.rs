@@ -16,6 +16,7 @@ use crate::io::{Account, Io, JobDone, Output, Submission, Told};
 use crate::member::{Back, Member};
 use crate::meta::Meta;
 use crate::mistake::{Mistake, makes};
+use crate::parcel::{Parcel, Run};
 use crate::room::Room;
 use crate::seat::{Ended, Seat, Visit, Waiting};
 use crate::servers::Servers;
@@ -37,6 +38,8 @@ mod replicas;
 pub enum Input<A> {
     /// A message for a stream.
     Call(StreamMail),
+    /// Many small ones.
+    Parcel(Parcel),
     /// A stream to be served from now on.
     Add(Box<Member<A>>),
     /// A new stream to be served from now on, and who is told when it can take publishes.
@@ -188,10 +191,10 @@ impl<A: Account> Engine<A> {
     }
 
     /// Takes something in. A turn should follow.
-    #[inline]
     pub fn input(&mut self, io: &mut Io<'_, A>, input: Input<A>) {
         match input {
             Input::Call(mail) => self.give(io, mail.group, Waiting::Mail(mail)),
+            Input::Parcel(mut all) => all.runs().for_each(|(to, run)| self.give_run(io, to, run)),
             Input::Durable(tickets, lsn) => {
                 for (group, ticket) in tickets {
                     match &mut self.meta {
@@ -332,7 +335,6 @@ impl<A: Account> Engine<A> {
         }
     }
 
-    #[inline]
     fn give(&mut self, io: &mut Io<'_, A>, group: u64, what: Waiting<A>) {
         let Some(seat) = self.streams.get_mut(&group) else {
             return self.give_unused(io, group, what);
@@ -340,6 +342,16 @@ impl<A: Account> Engine<A> {
         seat.give(io, what);
         seat.send_away(io);
         self.touch(group);
+    }
+
+    fn give_run(&mut self, io: &mut Io<'_, A>, group: u64, mut run: Run<'_>) {
+        loop {
+            if let Some(seat) = self.streams.get_mut(&group) {
+                seat.take_run(io, &mut run);
+            }
+            let Some(mail) = run.next() else { return self.touch(group) };
+            self.give(io, group, Waiting::Mail(mail));
+        }
     }
 
     fn give_unused(&mut self, io: &mut Io<'_, A>, group: u64, what: Waiting<A>) {

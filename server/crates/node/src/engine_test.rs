@@ -121,7 +121,7 @@ fn sent(shard: &mut Shard, outputs: Vec<Output<Nobody>>) -> Vec<String> {
     for output in outputs {
         match output {
             Output::Effects(effects) => {
-                for effect in effects.list {
+                for effect in effects.list.into_iter().flat_map(Effect::unpack) {
                     if let Effect::Publish(o) = effect {
                         sent.push(String::from_utf8_lossy(&o.payload).into_owned());
                     }

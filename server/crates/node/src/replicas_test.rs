@@ -137,7 +137,7 @@ impl Three {
                 self.renewed.push(member)
             }
             Output::Effects(effects) => {
-                for effect in effects.list {
+                for effect in effects.list.into_iter().flat_map(Effect::unpack) {
                     let Effect::Publish(o) = effect else { continue };
                     let text = String::from_utf8([o.headers, o.payload].concat()).unwrap();
                     self.answers.push((id, text));

@@ -13,6 +13,7 @@
 use crate::call::{StreamCall, StreamMail, TOO_MANY};
 use crate::io::{Account, Io, JobDone, Output, Told};
 use crate::member::{Member, Trip};
+use crate::parcel::Run;
 use crate::placement::Placement;
 use crate::servers::Servers;
 use crate::unused::Unused;
@@ -152,6 +153,7 @@ impl<A: Account> Seat<A> {
     /// What follows once the stream has stopped for good. A job that is under way would go on in
     /// the files of another replica.
     pub fn has_ended(&mut self) -> Option<Ended<A>> {
+        self.ended.as_ref()?;
         let is_at_work = self.member.as_mut().is_none_or(Member::is_writing);
         match &self.ended {
             Some(Ended::Replaced(_)) if is_at_work => None,
@@ -185,6 +187,16 @@ impl<A: Account> Seat<A> {
     /// Whether something waits and the stream is there to take it.
     pub fn has_work(&self) -> bool {
         self.member.as_ref().is_some_and(|m| m.is_busy() || !self.inbox.is_empty())
+    }
+
+    /// Lets the stream take from `run` what it can serve at once, if nothing waits before that.
+    pub fn take_run(&mut self, io: &mut Io<'_, A>, run: &mut Run<'_>) {
+        let share = SHARE - self.used;
+        if self.inbox.is_empty()
+            && let Some(member) = self.idle()
+        {
+            self.used += member.guarded(io, |m, io| m.take_run(io, run, share)).unwrap_or(0);
+        }
     }
 
     /// Hands over what came, or keeps it behind what waits already.

@@ -24,6 +24,9 @@ pub fn valid_subscribe(subject: &[u8]) -> bool {
 
 /// Whether any token of `subject` is a wildcard (`*` anywhere, `>` at the end).
 pub fn has_wildcards(subject: &[u8]) -> bool {
+    if memchr::memchr2(b'*', b'>', subject).is_none() {
+        return false;
+    }
     let mut before = SEP;
     for (i, &b) in subject.iter().enumerate() {
         if before == SEP && (b == b'*' || b == b'>') {

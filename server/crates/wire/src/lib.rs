@@ -16,6 +16,7 @@ pub mod headers;
 pub mod info;
 pub mod nuid;
 pub mod proxy;
+pub mod run;
 pub mod s2;
 pub mod sampling;
 pub mod websocket;

@@ -295,14 +295,10 @@ impl<'a> Chunks<'a> {
     /// tell: clients hold one over all their inboxes before they subscribe to
     /// the one for the chunks.
     fn is_awaited(&self) -> bool {
-        let scratch = &self.request.shard.scratch;
-        let mut found = scratch.take();
-        self.request.account.interest.read().matches(&self.to, &mut found);
-        let mut subs = found.plain.iter().chain(found.queues.iter().flat_map(|q| &q.members));
-        let exact = subs.any(|s| *s.subject == *self.to);
-        found.clear();
-        scratch.replace(found);
-        exact
+        self.request.shard.with_matches(&self.request.account, &self.to, |found| {
+            let mut subs = found.plain.iter().chain(found.queues.iter().flat_map(|q| &q.members));
+            subs.any(|s| *s.subject == *self.to)
+        })
     }
 
     fn has_interest(&self) -> bool {

@@ -5,7 +5,7 @@ use super::headers::{self, PublishHeaders, name};
 use super::lead::{Answer, Leading};
 use super::log::{Change, sequences};
 use super::publish::Rollup;
-use super::rules::Rules;
+use super::rules::{Rules, UNLIMITED};
 use super::{ApplyError, Completion, Cx, Stream, answer, stream_facts};
 use crate::config::StreamConfig;
 use crate::effect::{Effect, Outgoing};
@@ -80,10 +80,16 @@ impl Stream {
     }
 
     fn apply_frames(&mut self, data: &[u8], cx: &mut Cx<'_>) -> Result<(), Fault> {
+        let mut rules = self.rules.clone();
         for frame in frames(data, false) {
             let frame = frame.map_err(|e| Fault::Log(e.to_string()))?;
-            let change = Change::read(&frame).map_err(|e| Fault::Log(e.to_string()))?;
-            self.apply_change(change, frame.raw, cx)?;
+            match Change::read(&frame).map_err(|e| Fault::Log(e.to_string()))? {
+                Change::Message(m) => self.apply_message(&rules, &m, Some(frame.raw), cx)?,
+                change => {
+                    self.apply_change(&rules, change, frame.raw, cx)?;
+                    rules = self.rules.clone();
+                }
+            }
             if let Some(mut lead) = self.lead.take() {
                 lead.frame_applied();
                 self.release(&mut lead, cx);
@@ -97,11 +103,7 @@ impl Stream {
     pub(super) fn release(&mut self, lead: &mut Leading, cx: &mut Cx<'_>) {
         while let Some(done) = lead.released() {
             match done {
-                Answer::PubAck { reply, seq } => {
-                    let more = lead.msgs() as usize;
-                    let payload = lead.pub_acks.next(&self.rules, seq, more);
-                    cx.send(reply, Bytes::new(), payload);
-                }
+                Answer::PubAck { len, seq } => lead.pub_acks.send(&self.rules, len, seq, cx),
                 Answer::Ready { reply, payload } => cx.send(reply, Bytes::new(), payload),
                 Answer::Effects(mut effects) => cx.fx.append(&mut effects),
                 Answer::Api(token, result) => self.completions.push((token, result)),
@@ -111,13 +113,14 @@ impl Stream {
 
     fn apply_change(
         &mut self,
+        rules: &Rules,
         change: Change<'_>,
         raw: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), Fault> {
         match change {
-            Change::Message(m) => self.apply_message(&m, Some(raw), cx),
-            Change::Skip(m) => self.apply_message(&m, None, cx),
+            Change::Message(m) => self.apply_message(rules, &m, Some(raw), cx),
+            Change::Skip(m) => self.apply_message(rules, &m, None, cx),
             Change::Delete { seq, erase } => {
                 let removed = self.remove(seq, erase, cx)?;
                 if !removed {
@@ -173,6 +176,7 @@ impl Stream {
     /// A message takes its place. `record` is absent if it is not to be stored.
     fn apply_message(
         &mut self,
+        rules: &Rules,
         m: &MessageView<'_>,
         record: Option<&[u8]>,
         cx: &mut Cx<'_>,
@@ -181,13 +185,11 @@ impl Stream {
         if m.seq <= last {
             return Err(Fault::Log(format!("message {} comes after message {last}", m.seq)));
         }
-        let rules = self.rules.clone();
-        let h = PublishHeaders::read(m.headers);
         // The leader may not have known of a consumer that ended just before.
         let record = record.filter(|_| !rules.interest() || self.consumers.wants(m.subject));
         let stored = record.is_some();
-        let copy = match stored && self.lead.is_some() {
-            true => self.republish(&rules, m)?,
+        let copy = match stored && self.lead.is_some() && rules.republish.is_some() {
+            true => self.republish(rules, m)?.map(Box::new),
             false => None,
         };
         match record {
@@ -199,27 +201,48 @@ impl Stream {
         if self.lead.is_some() && rules.config.mirror.is_none() {
             self.tally.get_or_insert_default().publishes.add(cx.now - m.ts);
         }
+        if stored {
+            self.consumers.on_stored(m.seq, m.subject);
+        }
+        if m.headers.is_empty() {
+            self.last_id.clear();
+            if stored {
+                self.enforce_limits(rules, m.subject, cx)?;
+            }
+        } else {
+            self.apply_headers(rules, m, stored, cx)?;
+        }
+        if let Some(copy) = copy {
+            cx.fx.push(*copy);
+        }
+        Ok(())
+    }
+
+    /// What the headers of a message ask for, before and after the limits that it meets.
+    fn apply_headers(
+        &mut self,
+        rules: &Rules,
+        m: &MessageView<'_>,
+        stored: bool,
+        cx: &mut Cx<'_>,
+    ) -> Result<(), Fault> {
+        let h = PublishHeaders::read(m.headers);
         self.remember_id(&h, m);
         if let Some(source) = h.source {
             self.note_source(source);
         }
         if stored {
-            self.consumers.on_stored(m.seq, m.subject);
             if let Some(ttl) = h.ttl.and_then(Ttl::parse).filter(|_| rules.config.allow_msg_ttl)
                 && let Some(end) = ttl.end(m.ts)
             {
                 self.expiry.insert(end, m.seq);
             }
-            if rules.config.allow_msg_schedules && !m.headers.is_empty() {
+            if rules.config.allow_msg_schedules {
                 self.schedules.stored(m);
             }
-            self.enforce_limits(&rules, m.subject, cx)?;
+            self.enforce_limits(rules, m.subject, cx)?;
         }
-        if rules.rollup && !m.headers.is_empty() {
-            self.apply_rollup(&h, m, stored, cx)?;
-        }
-        cx.fx.extend(copy);
-        Ok(())
+        if rules.rollup { self.apply_rollup(&h, m, stored, cx) } else { Ok(()) }
     }
 
     pub(super) fn remember_id(&mut self, h: &PublishHeaders<'_>, m: &MessageView<'_>) {
@@ -277,14 +300,16 @@ impl Stream {
         subject: &[u8],
         cx: &mut Cx<'_>,
     ) -> Result<(), Fault> {
-        if rules.max_per_subject != super::rules::UNLIMITED {
+        if rules.max_per_subject != UNLIMITED {
             while let Some(s) = self.store.subject(subject)?
                 && s.msgs > rules.max_per_subject
             {
-                self.remove(s.first, false, cx)?;
+                if self.remove(s.first, false, cx)? && s.msgs - 1 == rules.max_per_subject {
+                    break;
+                }
             }
         }
-        if !rules.discard_new() {
+        if !rules.discard_new() && rules.max_msgs.min(rules.max_bytes) != UNLIMITED {
             self.enforce_totals(rules, cx)?;
         }
         Ok(())
@@ -361,6 +386,10 @@ impl Stream {
         self.dedupe.set_window(self.rules.config.duplicate_window);
         let rules = self.rules.clone();
         if let Some(lead) = &mut self.lead {
+            // The same ones tell `publish_parts` that no other configuration is in flight.
+            if lead.rules.config == rules.config {
+                lead.rules = rules.clone();
+            }
             if !rules.config.allow_atomic {
                 lead.batches.clear();
             }

@@ -9,9 +9,12 @@ use crate::time::Time;
 use bytes::{BufMut, Bytes, BytesMut};
 use gust_storage::record::StoredMessage;
 use gust_storage::store::{Filter, StoreError};
+use gust_wire::run::SMALL;
 
 /// Most subjects a multi request may match.
 const MAX_SUBJECTS: usize = 1024;
+/// Answers that room is made for with the first get of a run.
+const FEW: usize = 7;
 
 const NOT_FOUND: &[u8] = b"NATS/1.0 404 Message Not Found\r\n\r\n";
 const NO_RESULTS: &[u8] = b"NATS/1.0 404 No Results\r\n\r\n";
@@ -72,6 +75,27 @@ impl Stream {
             let status = format!("NATS/1.0 500 {e}\r\n\r\n");
             cx.send(reply.clone(), status.into(), Bytes::new());
         }
+    }
+
+    /// Serves the usual DIRECT.GET, which names a subject and nothing else. False: it has to wait
+    /// or is unusual, and is left to [`Stream::direct_get`].
+    pub fn get_by_key(&mut self, key: &[u8], reply: &[u8], cx: &mut Cx<'_>) -> bool {
+        let is_literal = !key.is_empty() && key.is_ascii() && !gust_subject::has_wildcards(key);
+        if !is_literal || reply.is_empty() || !self.is_settled_for(key) {
+            return false;
+        }
+        match self.last_by_subject(key) {
+            Ok(Some(m)) if size(&m) <= SMALL as u64 => cx.reply(FEW, |replies| {
+                let headers = |out: &mut BytesMut| self.put_headers(out, &m, None);
+                replies.write(reply, headers, |out| out.extend_from_slice(&m.payload));
+            }),
+            Ok(Some(m)) => {
+                cx.send(Bytes::copy_from_slice(reply), self.headers_of(&m, None), m.payload)
+            }
+            Ok(None) => cx.status(&Bytes::copy_from_slice(reply), NOT_FOUND),
+            Err(_) => return false,
+        }
+        true
     }
 
     fn get_direct(
@@ -196,21 +220,21 @@ impl Stream {
     /// The stored headers followed by where the message was stored.
     fn headers_of(&self, m: &StoredMessage, place: Option<Place>) -> Bytes {
         let mut h = BytesMut::with_capacity(m.headers.len() + m.subject.len() + 160);
-        headers::begin(&mut h, &m.headers);
-        headers::put(&mut h, b"Nats-Stream", self.name().as_bytes());
-        headers::put(&mut h, b"Nats-Subject", &m.subject);
-        headers::put_number(&mut h, b"Nats-Sequence", m.seq);
-        headers::put(
-            &mut h,
-            b"Nats-Time-Stamp",
-            Time::from_nanos(m.ts).text(&mut Default::default()),
-        );
+        self.put_headers(&mut h, m, place);
+        h.freeze()
+    }
+
+    fn put_headers(&self, h: &mut BytesMut, m: &StoredMessage, place: Option<Place>) {
+        headers::begin(h, &m.headers);
+        headers::put(h, b"Nats-Stream", self.name().as_bytes());
+        headers::put(h, b"Nats-Subject", &m.subject);
+        headers::put_number(h, b"Nats-Sequence", m.seq);
+        headers::put(h, b"Nats-Time-Stamp", Time::from_nanos(m.ts).text(&mut Default::default()));
         if let Some(p) = place {
-            headers::put_number(&mut h, b"Nats-Num-Pending", p.pending);
-            headers::put_number(&mut h, b"Nats-Last-Sequence", p.last);
+            headers::put_number(h, b"Nats-Num-Pending", p.pending);
+            headers::put_number(h, b"Nats-Last-Sequence", p.last);
         }
         h.put_slice(b"\r\n");
-        h.freeze()
     }
 }
 

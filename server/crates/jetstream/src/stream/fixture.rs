@@ -1,10 +1,11 @@
 //! What the stream's tests share: a stream with a log beside it.
 
-use super::{Cx, Facts, Identity, Inbound, Stream};
+use super::{Cx, Facts, Identity, Stream};
 use crate::config::StreamConfig;
 use crate::effect::{Effect, Interest};
 use bytes::Bytes;
 use gust_storage::store::memory::MemoryStore;
+use gust_wire::run::Parts;
 
 /// Everybody listens.
 pub struct Everybody;
@@ -75,26 +76,24 @@ impl Bench {
 
     pub fn call<T>(&mut self, f: impl FnOnce(&mut Stream, &mut Cx<'_>) -> T) -> T {
         self.random = self.random.wrapping_mul(6364136223846793005).wrapping_add(1);
+        let mut fx = Vec::new();
         let mut cx = Cx {
             now: self.now,
             random: self.random,
             facts: &self.facts,
             interest: &Everybody,
-            fx: &mut self.fx,
+            fx: &mut fx,
         };
-        f(&mut self.stream, &mut cx)
+        let result = f(&mut self.stream, &mut cx);
+        self.fx.extend(fx.into_iter().flat_map(Effect::unpack));
+        result
     }
 
     /// Publishes without committing.
     pub fn send(&mut self, subject: &str, lines: &[&str], payload: &str) {
-        let msg = Inbound {
-            subject: Bytes::copy_from_slice(subject.as_bytes()),
-            reply: Bytes::from_static(b"r"),
-            headers: block(lines),
-            payload: Bytes::copy_from_slice(payload.as_bytes()),
-            tracing: None,
-        };
-        self.call(|s, cx| s.publish(msg, cx));
+        let (subject, payload) = (subject.as_bytes(), payload.as_bytes());
+        let m = Parts { subject, reply: b"r", headers: &block(lines), payload };
+        self.call(|s, cx| s.publish_parts(&m, cx));
     }
 
     /// Commits everything proposed, until nothing more comes.
@@ -163,7 +162,10 @@ pub fn replay(stream: &mut Stream, log: &[Bytes]) {
         let mut cx = Cx { now: 0, random: 0, facts: &facts, interest: &Everybody, fx: &mut fx };
         stream.apply(i as u64 + 1, 1, entry, &mut cx).unwrap();
     }
-    let mine: Vec<_> =
-        fx.iter().filter(|e| matches!(e, Effect::Publish(p) if p.to == "r")).collect();
+    let mine: Vec<_> = fx
+        .into_iter()
+        .flat_map(Effect::unpack)
+        .filter(|e| matches!(e, Effect::Publish(p) if p.to == "r"))
+        .collect();
     assert!(mine.is_empty(), "followers answer nobody: {mine:?}");
 }

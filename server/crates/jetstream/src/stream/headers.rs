@@ -119,25 +119,27 @@ pub fn retain(block: &[u8], keep: impl Fn(&[u8]) -> bool) -> Bytes {
 /// Starts a block that continues `block`: everything but its closing line.
 pub fn begin(out: &mut BytesMut, block: &[u8]) {
     match block.strip_suffix(b"\r\n") {
-        Some(open) if open.len() >= HEAD.len() => out.put_slice(open),
-        _ => out.put_slice(HEAD),
+        Some(open) if open.len() >= HEAD.len() => out.extend_from_slice(open),
+        _ => out.extend_from_slice(HEAD),
     }
 }
 
 /// Appends one header line.
+#[inline]
 pub fn put(out: &mut BytesMut, key: &[u8], value: &[u8]) {
-    out.put_slice(key);
-    out.put_slice(b": ");
-    out.put_slice(value);
-    out.put_slice(b"\r\n");
+    out.extend_from_slice(key);
+    out.extend_from_slice(b": ");
+    out.extend_from_slice(value);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Appends one header line with a number.
+#[inline]
 pub fn put_number(out: &mut BytesMut, key: &[u8], n: u64) {
-    out.put_slice(key);
-    out.put_slice(b": ");
+    out.extend_from_slice(key);
+    out.extend_from_slice(b": ");
     crate::decimal::put(out, n);
-    out.put_slice(b"\r\n");
+    out.extend_from_slice(b"\r\n");
 }
 
 /// The block as it is stored: without an inline status and without the header

@@ -17,7 +17,7 @@ use super::settle::Settling;
 use super::{Completion, Inbound, Token};
 use crate::effect::Effect;
 use crate::error::ApiError;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use gust_subject::matches;
 use hashbrown::HashMap;
 use std::collections::VecDeque;
@@ -38,8 +38,8 @@ const IN_FLIGHT: usize = 256;
 pub enum Answer {
     /// A plain PubAck.
     PubAck {
-        /// Where to.
-        reply: Bytes,
+        /// Bytes of its reply subject in [`PubAcks::replies`].
+        len: usize,
         /// The sequence.
         seq: u64,
     },
@@ -73,11 +73,11 @@ struct Waiting {
 
 /// A message proposed but not applied.
 #[derive(Debug, Clone)]
-pub struct InFlight {
+pub struct InFlight<S> {
     /// Its sequence.
     pub seq: u64,
-    /// Its subject.
-    pub subject: Bytes,
+    /// Its subject, or the length of that.
+    pub subject: S,
     /// Its visible bytes, 0 if it will not be stored.
     pub bytes: u64,
 }
@@ -114,11 +114,13 @@ pub struct Leading {
     pub last_seq: u64,
     /// Time of the last message, in flight included.
     pub last_ts: i64,
-    msgs: VecDeque<InFlight>,
+    msgs: VecDeque<InFlight<usize>>,
+    /// Their subjects, back to back.
+    names: BytesMut,
     /// Visible bytes in flight.
     pub bytes: u64,
     /// Filled when somebody asks, see [`Leading::subject`].
-    subjects: Option<HashMap<Bytes, SubjectInFlight>>,
+    subjects: Option<HashMap<Vec<u8>, SubjectInFlight>>,
     ids: HashMap<IdHash, u64>,
     /// Id of the last message, if one is in flight.
     pub last_id: Option<Bytes>,
@@ -178,6 +180,7 @@ impl Leading {
             last_seq,
             last_ts,
             msgs: VecDeque::new(),
+            names: BytesMut::new(),
             bytes: 0,
             subjects: None,
             ids: HashMap::new(),
@@ -226,23 +229,25 @@ impl Leading {
     }
 
     /// Appends a message, or its skip, under the next sequence.
-    pub fn propose_message(&mut self, change: &Change<'_>, in_flight: InFlight, ts: i64) {
+    pub fn propose_message(&mut self, change: &Change<'_>, in_flight: InFlight<&[u8]>, ts: i64) {
         self.propose(change);
         self.note(in_flight, ts);
     }
 
-    fn note(&mut self, m: InFlight, ts: i64) {
+    fn note(&mut self, m: InFlight<&[u8]>, ts: i64) {
         self.last_seq = m.seq;
         self.last_ts = ts;
         self.bytes += m.bytes;
         if let Some(map) = &mut self.subjects {
-            let s = map.entry_ref(&m.subject).or_default();
+            let s = map.entry_ref(m.subject).or_default();
             *s = SubjectInFlight { last: m.seq, msgs: s.msgs + 1 };
         }
-        self.msgs.push_back(m);
+        self.names.extend_from_slice(m.subject);
+        self.msgs.push_back(InFlight { seq: m.seq, subject: m.subject.len(), bytes: m.bytes });
     }
 
     /// Holds `answer` until the last proposed frame is applied.
+    #[inline]
     pub fn answer(&mut self, answer: Answer) {
         if let Answer::Effects(effects) = &answer {
             self.held_bytes += bytes_of(effects);
@@ -250,7 +255,14 @@ impl Leading {
         self.waiting.push_back(Waiting { frame: self.frames, answer });
     }
 
+    /// The same for the plain PubAck of that frame.
+    pub fn acknowledge(&mut self, reply: &[u8], seq: u64) {
+        self.pub_acks.replies.extend_from_slice(reply);
+        self.answer(Answer::PubAck { len: reply.len(), seq });
+    }
+
     /// Answers whose frame is now applied, oldest first.
+    #[inline]
     pub fn released(&mut self) -> Option<Answer> {
         if self.waiting.front()?.frame > self.applied {
             return None;
@@ -283,13 +295,15 @@ impl Leading {
             let Some(m) = self.msgs.pop_front() else { break };
             self.bytes = self.bytes.saturating_sub(m.bytes);
             if let Some(map) = &mut self.subjects
-                && let hashbrown::hash_map::EntryRef::Occupied(mut e) = map.entry_ref(&m.subject)
+                && let hashbrown::hash_map::EntryRef::Occupied(mut e) =
+                    map.entry_ref(&self.names[..m.subject])
             {
                 e.get_mut().msgs = e.get().msgs.saturating_sub(1);
                 if e.get().msgs == 0 {
                     e.remove();
                 }
             }
+            self.names.advance(m.subject);
         }
         if self.msgs.is_empty() {
             // Nobody may ask for a long time; it is filled again on demand.
@@ -321,11 +335,12 @@ impl Leading {
         if self.msgs.is_empty() {
             return SubjectInFlight::default();
         }
-        let msgs = &self.msgs;
+        let (msgs, mut names) = (&self.msgs, &self.names[..]);
         let map = self.subjects.get_or_insert_with(|| {
-            let mut map: HashMap<Bytes, SubjectInFlight> = HashMap::new();
+            let mut map: HashMap<Vec<u8>, SubjectInFlight> = HashMap::new();
             for m in msgs {
-                let s = map.entry_ref(&m.subject).or_default();
+                let s =
+                    map.entry_ref(names.split_off(..m.subject).unwrap_or_default()).or_default();
                 *s = SubjectInFlight { last: m.seq, msgs: s.msgs + 1 };
             }
             map
@@ -335,7 +350,11 @@ impl Leading {
 
     /// Last sequence in flight matching a filter with wildcards, 0 = none.
     pub fn last_matching(&self, filter: &[u8]) -> u64 {
-        let hit = self.msgs.iter().rev().find(|m| m.bytes > 0 && matches(&m.subject, filter));
+        let mut at = self.names.len();
+        let hit = self.msgs.iter().rev().find(|m| {
+            at -= m.subject;
+            m.bytes > 0 && matches(&self.names[at..at + m.subject], filter)
+        });
         hit.map_or(0, |m| m.seq)
     }
 
@@ -475,7 +494,7 @@ impl Leading {
     }
 
     /// As [`Leading::propose_message`], never beginning a new entry.
-    pub fn propose_joined(&mut self, change: &Change<'_>, in_flight: InFlight, ts: i64) {
+    pub fn propose_joined(&mut self, change: &Change<'_>, in_flight: InFlight<&[u8]>, ts: i64) {
         self.room();
         change.put(&mut self.buf);
         self.frames += 1;
@@ -511,6 +530,11 @@ impl Leading {
         (!self.buf.is_empty()).then(|| self.close())
     }
 
+    /// Bytes of the entries that were not taken.
+    pub fn unlogged(&self) -> usize {
+        self.ready.iter().map(Bytes::len).sum::<usize>() + self.buf.len()
+    }
+
     /// Notes that an entry of `len` bytes was applied.
     pub fn entry_applied(&mut self, len: usize) {
         self.unapplied = self.unapplied.saturating_sub(len);
@@ -524,17 +548,19 @@ impl Leading {
     }
 
     /// Where publishers wait for an ack.
-    pub fn publishers(&mut self) -> Vec<Bytes> {
-        let acks = self.waiting.iter_mut().filter_map(|w| match &mut w.answer {
-            Answer::PubAck { reply, .. } | Answer::Ready { reply, .. } => Some(reply),
+    pub fn publishers(&self) -> Vec<Bytes> {
+        let mut replies = self.pub_acks.replies.clone().freeze();
+        let acks = self.waiting.iter().filter_map(|w| match &w.answer {
+            Answer::PubAck { len, .. } => Some(replies.split_to(*len)),
+            Answer::Ready { reply, .. } => Some(reply.clone()),
             _ => None,
         });
-        let all = acks.chain(self.deferred.iter_mut().map(|msg| &mut msg.reply));
-        all.map(std::mem::take).filter(|reply| !reply.is_empty()).collect()
+        acks.chain(self.deferred.iter().map(|msg| msg.reply.clone())).collect()
     }
 
     /// Answers that will never come, for API callers that need a word.
     pub fn abandon(&mut self) -> Vec<Token> {
+        self.pub_acks.replies.clear();
         let tokens = self.waiting.drain(..).filter_map(|w| match w.answer {
             Answer::Api(token, _) => Some(token),
             _ => None,

@@ -140,6 +140,7 @@ pub enum LogError {
 impl<'a> Change<'a> {
     /// Reads the change in a frame. No change names a sequence beyond [`MAX_SEQ`]
     /// twice over: nothing that follows it has to fear the end of the numbers.
+    #[inline(always)]
     pub fn read(frame: &Frame<'a>) -> Result<Change<'a>, LogError> {
         if frame.kind == kind::MESSAGE {
             let m = frame.message().map_err(|_| LogError::Malformed(frame.kind))?;

@@ -28,6 +28,7 @@ use crate::error::{self, ApiError};
 use crate::tally::Tally;
 use bytes::Bytes;
 use gust_storage::store::{StoreError, StoreState, StreamStore};
+use gust_wire::run::{Packed, Parts};
 use std::sync::Arc;
 
 mod answer;
@@ -157,6 +158,33 @@ pub struct Cx<'a> {
 }
 
 impl Cx<'_> {
+    /// For the next message of a run: no two have the same time, or the same luck.
+    #[inline]
+    pub fn advance(&mut self) {
+        self.now += 1;
+        // xorshift64
+        self.random ^= self.random << 13;
+        self.random ^= self.random >> 7;
+        self.random ^= self.random << 17;
+    }
+
+    /// Has `write` add a small answer; about `more` are to follow.
+    #[inline]
+    fn reply(&mut self, more: usize, write: impl FnOnce(&mut Packed)) {
+        /// Bytes after which another effect begins, and those of a usual answer.
+        const FULL: usize = 15 << 10;
+        const USUAL: usize = 128;
+        if let Some(Effect::Replies(replies)) = self.fx.last_mut()
+            && replies.size() < FULL
+        {
+            return write(replies);
+        }
+        let (mut replies, count) = (Packed::default(), more.min(FULL / USUAL) + 1);
+        replies.reserve(count, count * USUAL);
+        write(&mut replies);
+        self.fx.push(Effect::Replies(replies));
+    }
+
     /// Publishes `payload` to `to` unless that is empty.
     fn send(&mut self, to: Bytes, headers: Bytes, payload: Bytes) {
         if !to.is_empty() {
@@ -185,6 +213,14 @@ pub struct Inbound {
     pub payload: Bytes,
     /// Set if somebody wants to know what becomes of it.
     pub tracing: Option<Tracing>,
+}
+
+impl From<&Parts<'_>> for Inbound {
+    fn from(m: &Parts<'_>) -> Self {
+        let parts = [m.subject, m.reply, m.headers, m.payload];
+        let [subject, reply, headers, payload] = parts.map(Bytes::copy_from_slice);
+        Inbound { subject, reply, headers, payload, tracing: None }
+    }
 }
 
 impl Inbound {
@@ -401,6 +437,11 @@ impl Stream {
     /// The next entry to log, if the leader wrote anything.
     pub fn take_entry(&mut self) -> Option<Bytes> {
         self.lead.as_mut()?.take_entry()
+    }
+
+    /// Bytes that [`Stream::take_entry`] has not given yet.
+    pub fn unlogged(&self) -> usize {
+        self.lead.as_ref().map_or(0, |lead| lead.unlogged())
     }
 
     /// Consumers that came, went or were changed since the last call, by name, while this

@@ -16,6 +16,8 @@ use crate::error::{self, ApiError};
 use bytes::Bytes;
 use gust_storage::record::MessageView;
 use gust_storage::store::{Filter, StoreError};
+use gust_wire::run::Parts;
+use std::sync::Arc;
 
 /// Most bytes of headers a stream stores.
 pub(super) const MAX_HEADERS: usize = u16::MAX as usize;
@@ -60,6 +62,12 @@ pub(super) struct Checked {
     pub barrier: bool,
 }
 
+impl Checked {
+    fn parts(&self) -> Parts<'_> {
+        Parts { subject: &self.subject, reply: b"", headers: &self.headers, payload: &self.payload }
+    }
+}
+
 impl Stream {
     /// A message published to one of the stream's subjects. The answer is an
     /// effect: errors at once, PubAcks when [`Stream::apply`] gets the entry back.
@@ -70,6 +78,32 @@ impl Stream {
         }
         if let Some(back) = self.publish_now(msg, cx) {
             self.defer(back, cx);
+        }
+    }
+
+    /// As [`Stream::publish`]. What is stored just as it is goes straight into the entry.
+    pub fn publish_parts(&mut self, m: &Parts<'_>, cx: &mut Cx<'_>) {
+        let Some(mut lead) = self.lead.take() else { return };
+        let rules = &self.rules;
+        let is_plain = m.headers.is_empty()
+            && Arc::ptr_eq(rules, &lead.rules)
+            && !(lead.has_deferred() || m.reply.ends_with(fast::SUFFIX))
+            && !(rules.config.sealed
+                || rules.config.allow_msg_counter
+                || rules.transform.is_some())
+            && matches!(self.admits(&lead, rules, m, cx), Ok(true))
+            && (!rules.discard_new() || self.check_room(&mut lead, rules, m).is_ok());
+        if is_plain {
+            lead.begin_joined();
+            let seq = append(&mut lead, rules, m, false, cx.now);
+            lead.last_id.get_or_insert_default().clear();
+            if !m.reply.is_empty() && !rules.config.no_ack {
+                lead.acknowledge(m.reply, seq);
+            }
+        }
+        self.lead = Some(lead);
+        if !is_plain {
+            self.publish(m.into(), cx);
         }
     }
 
@@ -135,14 +169,13 @@ impl Stream {
             Ok(checked) => {
                 let val = checked.val.clone();
                 let seq = propose(&mut lead, &rules, checked, cx.now);
-                if wants_answer {
-                    lead.answer(match val {
-                        Some(v) => Answer::Ready {
-                            reply: msg.reply,
-                            payload: answer::pub_ack(&rules, seq, |a| a.value = &v),
-                        },
-                        None => Answer::PubAck { reply: msg.reply, seq },
-                    });
+                match val {
+                    _ if !wants_answer => {}
+                    Some(v) => lead.answer(Answer::Ready {
+                        reply: msg.reply,
+                        payload: answer::pub_ack(&rules, seq, |a| a.value = &v),
+                    }),
+                    None => lead.acknowledge(&msg.reply, seq),
                 }
                 None
             }
@@ -335,8 +368,26 @@ impl Stream {
         m: &mut Checked,
         cx: &Cx<'_>,
     ) -> Result<(), Refusal> {
-        let size = (m.headers.len() + m.payload.len()) as u64;
-        if size > rules.max_msg_size {
+        if !self.admits(lead, rules, &m.parts(), cx)? {
+            m.skip = true;
+            return Ok(());
+        }
+        if !m.headers.is_empty() {
+            raise_ttl(rules, m)?;
+        }
+        if rules.discard_new() { self.check_room(lead, rules, &m.parts()) } else { Ok(()) }
+    }
+
+    /// Sizes, and the room of server and account. False: nobody is interested.
+    #[inline]
+    fn admits(
+        &self,
+        lead: &Leading,
+        rules: &Rules,
+        m: &Parts<'_>,
+        cx: &Cx<'_>,
+    ) -> Result<bool, Refusal> {
+        if m.size() as u64 > rules.max_msg_size {
             return Err(error::stream_message_exceeds_maximum().into());
         }
         if m.headers.len() > MAX_HEADERS {
@@ -345,41 +396,38 @@ impl Stream {
         if cx.facts.server_full {
             return Err(error::insufficient_resources().into());
         }
-        if rules.interest() && !self.consumers.wants(&m.subject) {
-            if lead.behind_barrier() {
-                return Err(Refusal::Wait);
-            }
-            m.skip = true;
-            return Ok(());
+        if rules.interest() && !self.consumers.wants(m.subject) {
+            return if lead.behind_barrier() { Err(Refusal::Wait) } else { Ok(false) };
         }
         if cx.facts.account_full {
             return Err(error::account_resources_exceeded().into());
         }
-        if !m.headers.is_empty() {
-            raise_ttl(rules, m)?;
-        }
-        if rules.discard_new() { self.check_room(lead, rules, m) } else { Ok(()) }
+        Ok(true)
     }
 
     /// The limits of a stream that refuses new messages (10077).
-    fn check_room(&self, lead: &mut Leading, rules: &Rules, m: &Checked) -> Result<(), Refusal> {
+    fn check_room(&self, lead: &mut Leading, rules: &Rules, m: &Parts<'_>) -> Result<(), Refusal> {
         let full = |lead: &Leading, why: &'static str| match lead.drained() {
             true => Err(error::stream_store_failed(why).into()),
             false => Err(Refusal::Wait),
         };
         let state = self.store.state();
         let size = rules.visible(m.subject.len(), m.headers.len(), m.payload.len());
+        let too_many = state.msgs + lead.msgs() >= rules.max_msgs;
+        let too_much = state.bytes + lead.bytes + size > rules.max_bytes;
         let mut at_subject_limit = false;
-        if rules.max_per_subject != UNLIMITED {
-            let in_flight = lead.subject(&m.subject).msgs;
-            let stored = self.store.subject(&m.subject)?.unwrap_or_default();
+        if rules.max_per_subject != UNLIMITED
+            && (too_many || too_much || rules.config.discard_new_per_subject)
+        {
+            let in_flight = lead.subject(m.subject).msgs;
+            let stored = self.store.subject(m.subject)?.unwrap_or_default();
             at_subject_limit = stored.msgs + in_flight >= rules.max_per_subject;
-            let rollup = headers::get(&m.headers, name::ROLLUP).is_some();
+            let rollup = headers::get(m.headers, name::ROLLUP).is_some();
             if at_subject_limit && rules.config.discard_new_per_subject && !rollup {
                 return full(lead, "maximum messages per subject exceeded");
             }
         }
-        if state.msgs + lead.msgs() >= rules.max_msgs {
+        if too_many {
             if !at_subject_limit {
                 return full(lead, "maximum messages exceeded");
             }
@@ -388,12 +436,12 @@ impl Stream {
                 return Err(Refusal::Wait);
             }
         }
-        if state.bytes + lead.bytes + size > rules.max_bytes {
+        if too_much {
             if !lead.drained() {
                 return Err(Refusal::Wait);
             }
             let freed = match at_subject_limit {
-                true => self.first_size(rules, &m.subject)?,
+                true => self.first_size(rules, m.subject)?,
                 false => 0,
             };
             if freed < size {
@@ -475,22 +523,7 @@ pub(super) fn propose(lead: &mut Leading, rules: &Rules, m: Checked, now: i64) -
 
 /// As [`propose`], in the same entry as the frame before.
 pub(super) fn propose_joined(lead: &mut Leading, rules: &Rules, m: Checked, now: i64) -> u64 {
-    let seq = lead.last_seq + 1;
-    let ts = now.max(lead.last_ts);
-    let view = MessageView {
-        seq,
-        ts,
-        subject: &m.subject,
-        headers: &m.headers,
-        payload: if m.skip { b"" } else { &m.payload },
-    };
-    let bytes = match m.skip {
-        true => 0,
-        false => rules.visible(m.subject.len(), m.headers.len(), m.payload.len()),
-    };
-    let change = if m.skip { Change::Skip(view) } else { Change::Message(view) };
-    let subject = if m.skip { Bytes::new() } else { m.subject.clone() };
-    lead.propose_joined(&change, InFlight { seq, subject, bytes }, ts);
+    let seq = append(lead, rules, &m.parts(), m.skip, now);
     // A rollup that is not stored itself leaves nothing of its subject.
     if m.barrier || (m.skip && headers::get(&m.headers, name::ROLLUP).is_some()) {
         lead.raise_barrier();
@@ -504,6 +537,22 @@ pub(super) fn propose_joined(lead: &mut Leading, rules: &Rules, m: Checked, now:
     });
     if let Some(counter) = m.counter {
         lead.counters.insert(m.subject, counter);
+    }
+    seq
+}
+
+/// Writes the record of a message, or that it is to be `skipped`; returns its sequence.
+#[inline]
+fn append(lead: &mut Leading, rules: &Rules, m: &Parts<'_>, skipped: bool, now: i64) -> u64 {
+    let Parts { subject, headers, payload, .. } = *m;
+    let (seq, ts) = (lead.last_seq + 1, now.max(lead.last_ts));
+    let view = MessageView { seq, ts, subject, headers, payload };
+    if skipped {
+        let change = Change::Skip(MessageView { payload: b"", ..view });
+        lead.propose_joined(&change, InFlight { seq, subject: b"", bytes: 0 }, ts);
+    } else {
+        let bytes = rules.visible(subject.len(), headers.len(), payload.len());
+        lead.propose_joined(&Change::Message(view), InFlight { seq, subject, bytes }, ts);
     }
     seq
 }

@@ -157,7 +157,7 @@ impl Stream {
         let view = MessageView { seq, ts, subject: &subject, headers: &headers, payload: &payload };
         lead.propose_message(
             &Change::Message(view),
-            InFlight { seq, subject: subject.clone(), bytes },
+            InFlight { seq, subject: &subject, bytes },
             ts,
         );
         Ok(())

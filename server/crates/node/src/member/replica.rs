@@ -18,6 +18,7 @@ use crate::servers::Servers;
 use crate::unused::Unused;
 use gust_jetstream::config::{ConsumerConfig, RetentionPolicy};
 use gust_jetstream::consumer::Stop;
+use gust_jetstream::effect::Nanos;
 use gust_jetstream::stream::{Stream, is_public};
 use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{Group, RestoreError, Restored, Settings};
@@ -78,6 +79,8 @@ pub(super) struct Peers {
     pub servers: Arc<Servers>,
     /// Whether it is ticked.
     pub dormancy: Dormancy,
+    /// A commit that followers were not told, and when they are if no entry does it.
+    pub untold: Option<(u64, Nanos)>,
     /// Another replica is to lead.
     pub hand_over: Option<HandOver>,
     /// It is bound to direct gets of its stream, and of the one it mirrors.
@@ -335,6 +338,7 @@ impl<A: Account> Member<A> {
             return;
         }
         self.group.spread_elections(ELECTION);
+        self.group.tell_commit();
         self.group.tick();
         self.seek_leader(io.around.random());
         self.note_role(io);
@@ -504,6 +508,7 @@ impl<A: Account> Member<A> {
             self.apply(io, committed, None);
         }
         let group = self.group.id();
+        self.pace_commits(io);
         self.rouse_if_needed(io);
         for mut message in self.group.take_messages() {
             self.mark(&mut message);

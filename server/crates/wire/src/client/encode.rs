@@ -37,6 +37,7 @@ impl Digits {
     }
 
     /// The digits as ASCII.
+    #[inline]
     pub fn as_bytes(&self) -> &[u8] {
         self.buf.get(self.start as usize..).unwrap_or_default()
     }
@@ -57,7 +58,7 @@ pub fn msg_header(
 ) {
     out.extend(*b"MSG ");
     put_address(out, subject, sid, reply);
-    out.put_slice(size);
+    out.extend_from_slice(size);
     out.extend(*b"\r\n");
 }
 
@@ -73,20 +74,20 @@ pub fn hmsg_header(
 ) {
     out.extend(*b"HMSG ");
     put_address(out, subject, sid, reply);
-    out.put_slice(header_size);
+    out.extend_from_slice(header_size);
     out.push(b' ');
-    out.put_slice(total_size);
+    out.extend_from_slice(total_size);
     out.extend(*b"\r\n");
 }
 
 #[inline(always)]
 fn put_address(out: &mut Vec<u8>, subject: &[u8], sid: &[u8], reply: Option<&[u8]>) {
-    out.put_slice(subject);
+    out.extend_from_slice(subject);
     out.push(b' ');
-    out.put_slice(sid);
+    out.extend_from_slice(sid);
     out.push(b' ');
     if let Some(reply) = reply {
-        out.put_slice(reply);
+        out.extend_from_slice(reply);
         out.push(b' ');
     }
 }

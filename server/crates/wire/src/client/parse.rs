@@ -6,6 +6,7 @@
 //! [`Parsed::Incomplete`] says is missing. Rules: contract/core.md §1.4.
 
 use super::ErrText;
+use crate::run::{Parts, SMALL};
 use memchr::memchr;
 
 /// Limits that apply while parsing; they change when a client logs in.
@@ -155,7 +156,6 @@ pub fn starts_connect(buf: &[u8]) -> bool {
 ///
 /// Errors are found as early as possible: a wrong verb at its first wrong byte,
 /// a long line before its end, a large or ill-formed size before the payload.
-#[inline]
 pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, ParseError> {
     // PUB in its usual spelling, taken without searching for the line end first.
     if buf.starts_with(b"PUB ")
@@ -164,6 +164,43 @@ pub fn parse<'a>(buf: &'a [u8], limits: &Limits) -> Result<Parsed<'a>, ParseErro
         return publish(buf, args, "PUB", line_end - 4, body_start, limits);
     }
     parse_any(buf, limits)
+}
+
+/// Whether `buf` starts with a PUB to `subject` in its usual spelling.
+#[inline]
+pub fn starts_run(buf: &[u8], subject: &[u8]) -> bool {
+    let rest = buf.strip_prefix(b"PUB ").unwrap_or_default();
+    // Subjects of one publisher mostly differ at their ends.
+    let Some((name, [b' ', ..])) = rest.split_at_checked(subject.len()) else { return false };
+    name.last() == subject.last() && name == subject
+}
+
+/// Collects in `all` up to `most` small PUBs to `subject` from the start of `buf`, with reply subjects
+/// only where these are `allowed`. Returns the bytes they took; whatever follows is for [`parse`].
+pub fn run<'a>(
+    buf: &'a [u8],
+    subject: &'a [u8],
+    limits: &Limits,
+    most: usize,
+    allowed: fn(&[u8]) -> bool,
+    all: &mut Vec<Parts<'a>>,
+) -> usize {
+    let mut rest = buf;
+    while all.len() < most
+        && starts_run(rest, subject)
+        && let Some((args, line_end, body_start)) = behind_subject(rest, subject)
+        // Leading zeros would have to be echoed.
+        && !matches!(args.size_text, [b'0', _, ..])
+        && (args.reply.is_empty() || allowed(args.reply))
+        && let Ok(Parsed::Op { op: ClientOp::Pub(op), consumed }) =
+            publish(rest, args, "PUB", line_end - 4, body_start, limits)
+        && op.payload.len() <= SMALL
+    {
+        all.reserve(most - all.len());
+        all.push(Parts { subject, reply: op.reply, headers: b"", payload: op.payload });
+        rest = &rest[consumed..];
+    }
+    buf.len() - rest.len()
 }
 
 /// Arguments of PUB and HPUB, as text.
@@ -183,7 +220,13 @@ fn usual_pub(buf: &[u8]) -> Option<(PubArgs<'_>, usize, usize)> {
     if buf.get(at) != Some(&b' ') {
         return None;
     }
-    let (second, at) = blank_ended(buf, at + 1)?;
+    behind_subject(buf, subject)
+}
+
+/// The rest of [`usual_pub`].
+#[inline(always)]
+fn behind_subject<'a>(buf: &'a [u8], subject: &'a [u8]) -> Option<(PubArgs<'a>, usize, usize)> {
+    let (second, at) = blank_ended(buf, 4 + subject.len() + 1)?;
     let (reply, size_text, line_end) = if buf.get(at) == Some(&b' ') {
         let (third, at) = blank_ended(buf, at + 1)?;
         (second, third, at)
@@ -201,7 +244,7 @@ fn usual_pub(buf: &[u8]) -> Option<(PubArgs<'_>, usize, usize)> {
 /// The non-empty token from `start` up to the next byte ≤ blank, and where that
 /// byte is. Looks at eight bytes at a time: subjects are 10 to 60 bytes long,
 /// too short for a vectorised search to pay off.
-#[inline]
+#[inline(always)]
 fn blank_ended(buf: &[u8], start: usize) -> Option<(&[u8], usize)> {
     const ONES: u64 = u64::MAX / 255;
     const HIGH: u64 = ONES << 7;
@@ -223,7 +266,7 @@ fn blank_ended(buf: &[u8], start: usize) -> Option<(&[u8], usize)> {
 }
 
 /// Checks sizes and takes the payload.
-#[inline]
+#[inline(always)]
 fn publish<'a>(
     buf: &'a [u8],
     args: PubArgs<'a>,

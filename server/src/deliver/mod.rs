@@ -4,7 +4,6 @@ use crate::account::AccountState;
 use crate::client::Client;
 use crate::exchange::via::Via;
 use crate::jetstream::api::rights;
-use crate::leafnode::link::FromLeaf;
 use crate::protocol_log;
 use crate::shard::Shard;
 use crate::stats::add;
@@ -12,164 +11,20 @@ use crate::subscription::{Subscription, Take, Target};
 use crate::trace::HOP;
 use crate::trace::event::{GATEWAY, ROUTE};
 use crate::trace::record::Trace;
-use bytes::Bytes;
 use gust_cluster::msg::{Gated, Msg};
 use gust_cluster::plan::{self, Receivers};
 use gust_edge::outbound::Pushed;
 use gust_edge::reason::CloseReason;
-use gust_interest::MatchResult;
+use gust_interest::{LastMatch, MatchResult};
 use gust_node::StreamCall;
-use gust_wire::client::{Digits, encode};
 use gust_wire::headers::Headers;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Up to this size the parts of a message share one allocation. Whoever keeps one part keeps
-/// them all, so it is small.
-const JOINED: usize = 384;
+mod message;
+pub mod run;
 
-/// A message on its way. Slices may point into `owner`; then large payloads are
-/// shared instead of copied.
-#[derive(Clone, Copy)]
-pub struct Message<'a> {
-    /// Subject shown to receivers.
-    pub subject: &'a [u8],
-    /// Reply subject or empty.
-    pub reply: &'a [u8],
-    /// Raw headers or empty.
-    pub headers: &'a [u8],
-    /// Payload.
-    pub payload: &'a [u8],
-    /// Header and total size as the publisher wrote them; empty = to be made.
-    pub size_text: (&'a [u8], &'a [u8]),
-    /// Buffer that payload, and perhaps more, points into, if there is one.
-    pub owner: Option<&'a Bytes>,
-    /// Subject that leads to the receivers: other than `subject` for what
-    /// JetStream delivers.
-    pub to: &'a [u8],
-    /// The service import it came through last, if any.
-    pub via: Option<&'a Via<'a>>,
-    /// The leafnode connection it came over, if any.
-    pub leaf: Option<&'a FromLeaf<'a>>,
-    /// Where what happens to it is written down, if it is traced.
-    pub trace: Option<&'a Arc<Trace>>,
-    /// One of many that came at once, with more behind them: its receivers need not
-    /// get it by itself.
-    pub streamed: bool,
-    /// The server itself asks; see [`is_request`].
-    pub asks: bool,
-}
-
-impl<'a> Message<'a> {
-    /// A message made by the server.
-    pub fn new(subject: &'a [u8], reply: &'a [u8], headers: &'a [u8], payload: &'a [u8]) -> Self {
-        Self {
-            subject,
-            reply,
-            headers,
-            payload,
-            size_text: (&[], &[]),
-            owner: None,
-            to: subject,
-            via: None,
-            leaf: None,
-            trace: None,
-            streamed: false,
-            asks: false,
-        }
-    }
-
-    /// A request of the server.
-    pub fn request(subject: &'a [u8], reply: &'a [u8], headers: &'a [u8], body: &'a [u8]) -> Self {
-        Self { asks: true, ..Self::new(subject, reply, headers, body) }
-    }
-
-    /// Writes the control line a receiver sees. The publisher's size text is
-    /// echoed as it was written, unless the headers are left out.
-    fn put_header(
-        &self,
-        out: &mut Vec<u8>,
-        sid: &[u8],
-        reply: Option<&[u8]>,
-        with_headers: bool,
-        total: usize,
-    ) {
-        let (header_text, total_text) = self.size_text;
-        let echo = !total_text.is_empty() && with_headers != self.headers.is_empty();
-        let digits;
-        let size = if echo {
-            total_text
-        } else {
-            digits = Digits::new(total as u64);
-            digits.as_bytes()
-        };
-        if with_headers {
-            if echo {
-                encode::hmsg_header(out, self.subject, sid, reply, header_text, size);
-            } else {
-                let hdr = Digits::new(self.headers.len() as u64);
-                encode::hmsg_header(out, self.subject, sid, reply, hdr.as_bytes(), size);
-            }
-        } else {
-            encode::msg_header(out, self.subject, sid, reply, size);
-        }
-    }
-
-    /// See [`FromLeaf::stays_here`].
-    pub fn stays_here(&self) -> bool {
-        self.leaf.is_some_and(|from| from.stays_here)
-    }
-
-    /// The same message with buffers of its own.
-    pub fn to_owned_message(&self) -> OwnedMessage {
-        let parts = [self.subject, self.reply, self.headers, self.payload];
-        let size = parts.iter().map(|part| part.len()).sum::<usize>();
-        if size > JOINED {
-            let [subject, reply, headers, payload] = parts.map(|part| self.own(part));
-            return OwnedMessage { subject, reply, headers, payload };
-        }
-        let mut all = Bytes::from(parts.concat());
-        OwnedMessage {
-            subject: all.split_to(self.subject.len()),
-            reply: all.split_to(self.reply.len()),
-            headers: all.split_to(self.headers.len()),
-            payload: all,
-        }
-    }
-
-    /// A part of it with a buffer of its own.
-    pub fn own(&self, slice: &[u8]) -> Bytes {
-        match self.owner {
-            _ if slice.is_empty() => Bytes::new(),
-            // A kept slice pins the whole read buffer, so only large ones share.
-            Some(owner)
-                if slice.len() >= gust_edge::outbound::SHARE_FROM && is_part(slice, owner) =>
-            {
-                owner.slice_ref(slice)
-            }
-            _ => Bytes::copy_from_slice(slice),
-        }
-    }
-}
-
-/// Whether `part` lies in `whole`: headers may have been written anew.
-fn is_part(part: &[u8], whole: &[u8]) -> bool {
-    let (part, whole) = (part.as_ptr_range(), whole.as_ptr_range());
-    whole.start <= part.start && part.end <= whole.end
-}
-
-/// A message that left its buffers.
-#[derive(Debug, Clone)]
-pub struct OwnedMessage {
-    /// Subject.
-    pub subject: Bytes,
-    /// Reply subject or empty.
-    pub reply: Bytes,
-    /// Raw headers or empty.
-    pub headers: Bytes,
-    /// Payload.
-    pub payload: Bytes,
-}
+pub use message::{Message, OwnedMessage};
 
 /// Who published.
 #[derive(Clone, Copy)]
@@ -189,6 +44,30 @@ pub enum Origin<'a> {
         /// Who gets it from there by another way.
         gated: Gated,
     },
+}
+
+impl Origin<'_> {
+    /// Whether it is `client` itself, which wants no echo.
+    #[inline]
+    fn is_muted_for(self, client: &Client) -> bool {
+        matches!(self, Origin::Client(from) if from.cid == client.cid && !client.echo.load(Relaxed))
+    }
+}
+
+/// What [`Shard::with_matches`] found last, until the turn ends.
+#[derive(Default)]
+pub struct Matched {
+    account: Option<Arc<AccountState>>,
+    last: LastMatch<Arc<Subscription>>,
+}
+
+impl Matched {
+    /// Lets go of account and subscriptions.
+    pub fn clear(&mut self) {
+        if self.account.take().is_some() {
+            self.last.clear();
+        }
+    }
 }
 
 /// What happened to a message.
@@ -479,13 +358,7 @@ impl Shard {
         origin: Origin<'_>,
         sum: &mut Delivered,
     ) -> bool {
-        if let Origin::Client(from) = origin
-            && from.cid == client.cid
-            && !client.echo.load(Relaxed)
-        {
-            return false;
-        }
-        if !sub.filter.passes(m.subject) {
+        if origin.is_muted_for(client) || !sub.filter.passes(m.subject) {
             return false;
         }
         let last = match sub.take() {
@@ -496,18 +369,17 @@ impl Shard {
         let with_headers = !m.headers.is_empty() && client.headers.load(Relaxed);
         let headers = if with_headers { m.headers } else { &[] };
         let total = headers.len() + m.payload.len();
-        // Where the reply is missing, events and answers of the system account show
-        // two blanks, as nats-server's do. Nothing else may: some clients take them
-        // for an empty reply.
-        let server = matches!(origin, Origin::Server);
-        let blanks = server && self.server.is_system(account);
-        let reply = (blanks || !m.reply.is_empty()).then_some(m.reply);
+        let reply = (!m.reply.is_empty() || self.shows_blanks(account, origin)).then_some(m.reply);
         if protocol_log::is_on() {
             let mut line = Vec::new();
             m.put_header(&mut line, &sub.sid, reply, with_headers, total);
             protocol_log::delivered(&self.server, client, &line, headers, m.payload);
         }
-        let (pushed, pending) = client.out.push_message(
+        // Before the client can have the request, and answer it on another thread.
+        if client.wants_grants() && !m.reply.is_empty() {
+            client.grant(m.reply, crate::clock::now());
+        }
+        let pushed = client.out.push_message(
             |out| m.put_header(out, &sub.sid, reply, with_headers, total),
             headers,
             m.payload,
@@ -517,6 +389,27 @@ impl Shard {
         if last {
             self.used_up(account, sub, client);
         }
+        self.queued(account, client, pushed, 1, total, sum)
+    }
+
+    /// Where the reply is missing, events and answers of the system account show two blanks, as
+    /// nats-server's do. Nothing else may: some clients take them for an empty reply.
+    #[inline]
+    fn shows_blanks(&self, account: &Arc<AccountState>, origin: Origin<'_>) -> bool {
+        matches!(origin, Origin::Server) && self.server.is_system(account)
+    }
+
+    /// Does what follows when `messages` were pushed to `client`. False: it will not get them.
+    #[inline]
+    fn queued(
+        &self,
+        account: &Arc<AccountState>,
+        client: &Arc<Client>,
+        (pushed, pending): (Pushed, usize),
+        messages: usize,
+        bytes: usize,
+        sum: &mut Delivered,
+    ) -> bool {
         match pushed {
             Pushed::Queued => {}
             Pushed::MustFlush => self.touch(client.clone()),
@@ -527,11 +420,8 @@ impl Shard {
             }
             Pushed::Closed => return false,
         }
-        if client.wants_grants() && !m.reply.is_empty() {
-            client.grant(m.reply, crate::clock::now());
-        }
-        add(&self.stats.out_msgs, 1);
-        add(&self.stats.out_bytes, total as u64);
+        add(&self.stats.out_msgs, messages as u64);
+        add(&self.stats.out_bytes, bytes as u64);
         sum.receivers += 1;
         sum.fullest = sum.fullest.max(pending);
         true
@@ -576,19 +466,22 @@ impl Shard {
         self.with_matches(account, m.to, |found| self.deliver(account, found, m, origin, b""))
     }
 
-    /// Runs `f` with the receivers of `subject`, looked up without a cache.
+    /// Runs `f` with the receivers of `subject`, which is not worth a place in a cache.
     #[inline]
     pub fn with_matches<T>(
         &self,
-        account: &AccountState,
+        account: &Arc<AccountState>,
         subject: &[u8],
         f: impl FnOnce(&MatchResult<Arc<Subscription>>) -> T,
     ) -> T {
-        let mut found = self.scratch.take();
-        account.interest.read().matches(subject, &mut found);
-        let result = f(&found);
-        found.clear();
-        self.scratch.replace(found);
+        // Taken out, because `f` may publish as well.
+        let mut matched = self.matched.take().unwrap_or_default();
+        if !matched.account.as_ref().is_some_and(|last| Arc::ptr_eq(last, account)) {
+            matched.clear();
+            matched.account = Some(account.clone());
+        }
+        let result = f(matched.last.lookup(&account.interest, subject));
+        self.matched.replace(Some(matched));
         result
     }
 }
