@@ -2,7 +2,7 @@
 //! their length fields, no allocation per message.
 
 use crate::tls::Socket;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
@@ -11,6 +11,10 @@ use std::time::Duration;
 /// Bytes taken from the socket at once, as nats.go does: larger reads would flatter a server
 /// that writes much at a time.
 pub const READ: usize = 32 << 10;
+/// A publisher writes as soon as it has this many bytes, as nats.go does.
+pub const WRITE: usize = 32 << 10;
+/// After this long an answer counts as lost.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where a client connects, and how.
 #[derive(Debug, Clone, Default)]
@@ -43,10 +47,19 @@ pub struct Client {
 
 /// A message the server sent.
 pub struct Received<'a> {
-    /// Reply subject or empty.
-    pub reply: &'a [u8],
+    line: &'a [u8],
     /// Headers and payload.
     pub body: &'a [u8],
+}
+
+impl Received<'_> {
+    /// Reply subject or empty.
+    pub fn reply(&self) -> &[u8] {
+        let sizes = if self.line.starts_with(b"H") { 2 } else { 1 };
+        let names = (0..sizes).fold(self.line, |line, _| split_last(line).0);
+        // It follows the operation, the subject and the sid.
+        memchr::memchr_iter(b' ', names).nth(2).map_or(&[], |gap| &names[gap + 1..])
+    }
 }
 
 impl Client {
@@ -54,7 +67,7 @@ impl Client {
     pub fn connect(access: &Access) -> Result<Client> {
         let tcp = TcpStream::connect(&access.addr)?;
         tcp.set_nodelay(true)?;
-        tcp.set_read_timeout(Some(Duration::from_secs(60)))?;
+        tcp.set_read_timeout(Some(TIMEOUT))?;
         (&tcp).write_all(access.first)?;
         let socket = match &access.tls {
             None => Socket::Plain(tcp),
@@ -97,16 +110,11 @@ impl Client {
 
     /// Reads more bytes; false on a time-out of the socket.
     pub fn fill(&mut self) -> Result<bool> {
-        if self.start == self.end {
-            self.start = 0;
-            self.end = 0;
-        } else if self.end == self.buf.len() {
-            self.buf.copy_within(self.start..self.end, 0);
-            self.end -= self.start;
-            self.start = 0;
-            if self.end == self.buf.len() {
-                self.buf.resize(self.buf.len() * 2, 0);
-            }
+        self.buf.copy_within(self.start..self.end, 0);
+        self.end -= self.start;
+        self.start = 0;
+        if self.is_full() {
+            self.buf.resize(self.buf.len() * 2, 0);
         }
         match self.socket.read(&mut self.buf[self.end..]) {
             Ok(0) => bail!("the server closed the connection"),
@@ -119,6 +127,11 @@ impl Client {
         }
     }
 
+    /// Whether the last read took all the room it had.
+    pub fn is_full(&self) -> bool {
+        self.end == self.buf.len()
+    }
+
     /// The next complete line or message in the buffer.
     fn next_line(&mut self) -> Result<Option<Line>> {
         let have = &self.buf[self.start..self.end];
@@ -126,8 +139,7 @@ impl Client {
         let line = &have[..eol];
         match line.first() {
             Some(b'M' | b'H') => {
-                let size = line.trim_ascii_end().rsplit(|b| *b == b' ').next().unwrap_or_default();
-                let size = size.iter().fold(0, |n, d| n * 10 + usize::from(d - b'0'));
+                let size = to_number(split_last(line.trim_ascii_end()).1);
                 let total = eol + 1 + size + 2;
                 if have.len() < total {
                     return Ok(None);
@@ -152,52 +164,41 @@ impl Client {
         }
     }
 
-    /// Calls `f` for each message in the buffer; reads first if there is none.
-    /// Returns how many there were.
-    pub fn messages(&mut self, mut f: impl FnMut(Received<'_>)) -> Result<usize> {
+    /// Calls `f` for each message in the buffer; returns how many there were.
+    pub fn buffered(&mut self, mut f: impl FnMut(Received<'_>)) -> Result<usize> {
         let mut n = 0;
-        while n == 0 {
-            while let Some(line) = self.next_line()? {
-                if let Line::Message { at, line, total } = line {
-                    let whole = &self.buf[at..at + total];
-                    let head = whole[..line].trim_ascii_end();
-                    let mut parts = head.split(|b| *b == b' ').filter(|p| !p.is_empty());
-                    let with_headers = parts.next() == Some(b"HMSG");
-                    let third = parts.nth(2).unwrap_or_default();
-                    let has_reply = parts.count() > usize::from(with_headers);
-                    let reply = if has_reply { third } else { &[] };
-                    f(Received { reply, body: &whole[line + 1..total - 2] });
-                    n += 1;
-                }
-            }
-            if n == 0 && !self.fill()? {
-                bail!("no message within the time-out");
+        while let Some(line) = self.next_line()? {
+            if let Line::Message { at, line, total } = line {
+                let whole = &self.buf[at..at + total];
+                f(Received { line: &whole[..line], body: &whole[line + 1..total - 2] });
+                n += 1;
             }
         }
         Ok(n)
     }
 
-    /// Counts the messages in the buffer without looking at them; reads first
-    /// if there is none.
-    pub fn count(&mut self) -> Result<usize> {
-        let mut n = 0;
-        while n == 0 {
-            while let Some(line) = self.next_line()? {
-                n += usize::from(matches!(line, Line::Message { .. }));
-            }
-            if n == 0 && !self.fill()? {
-                bail!("no message within the time-out");
+    /// The same, but reads until there is at least one.
+    pub fn messages(&mut self, mut f: impl FnMut(Received<'_>)) -> Result<usize> {
+        loop {
+            match self.buffered(&mut f)? {
+                0 => ensure!(self.fill()?, "no message within the time-out"),
+                n => return Ok(n),
             }
         }
-        Ok(n)
+    }
+
+    /// The same without looking at them.
+    pub fn count(&mut self) -> Result<usize> {
+        self.messages(|_| {})
     }
 
     /// A request with an inbox of its own; returns headers and payload.
     pub fn request(&mut self, subject: &str, payload: &str) -> Result<Vec<u8>> {
         static REQUESTS: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
         let n = REQUESTS.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        // A sid of its own too: that of an unanswered request is still taken.
         let text = format!(
-            "SUB _INBOX.r{n} 90\r\nUNSUB 90 1\r\nPUB {subject} _INBOX.r{n} {}\r\n{payload}\r\n",
+            "SUB _INBOX.r{n} 90{n}\r\nUNSUB 90{n} 1\r\nPUB {subject} _INBOX.r{n} {}\r\n{payload}\r\n",
             payload.len()
         );
         self.send(text.as_bytes())?;
@@ -224,4 +225,29 @@ enum Line {
     Message { at: usize, line: usize, total: usize },
     Pong,
     Other,
+}
+
+/// Appends `parts`. What runs for each message uses this, because `write!` costs far more.
+#[inline]
+pub fn put<const N: usize>(out: &mut Vec<u8>, parts: [&[u8]; N]) {
+    for part in parts {
+        out.extend_from_slice(part);
+    }
+}
+
+/// Appends a decimal number.
+pub fn put_number(out: &mut Vec<u8>, n: u64) {
+    out.extend_from_slice(itoa::Buffer::new().format(n).as_bytes());
+}
+
+/// What is before the last space of a line, and what is behind it.
+pub fn split_last(line: &[u8]) -> (&[u8], &[u8]) {
+    line.iter()
+        .rposition(|b| *b == b' ')
+        .map_or((&[], line), |gap| (&line[..gap], &line[gap + 1..]))
+}
+
+/// The value of decimal digits.
+pub fn to_number(digits: &[u8]) -> usize {
+    digits.iter().fold(0, |n, d| n * 10 + usize::from(d - b'0'))
 }

@@ -1,6 +1,6 @@
 //! Scenarios without JetStream.
 
-use crate::client::{Access, Client, READ};
+use crate::client::{Access, Client, READ, WRITE, put, put_number};
 use crate::measure::{Meter, SETTLED, Sample, histogram};
 use crate::server::{Mode, Server, Setup};
 use anyhow::Result;
@@ -12,8 +12,8 @@ use std::time::Instant;
 
 /// Payload size of all core scenarios.
 const SIZE: usize = 128;
-/// Messages in one prebuilt buffer.
-const BATCH: u64 = 500;
+/// Messages in one prebuilt write.
+const BATCH: u64 = WRITE.div_ceil("PUB bench.core 128\r\n".len() + SIZE + 2) as u64;
 
 /// Publishers and subscribers on one subject.
 #[derive(Clone)]
@@ -72,6 +72,8 @@ impl Fan<'_> {
             c.flush()?;
             subs.push(c);
         }
+        let pubs: Vec<_> =
+            (0..self.publishers).map(|n| Client::connect(&publisher(n))).collect::<Result<_>>()?;
         server.settle()?;
         let meter = Meter::start(&server)?;
         // All messages have the same length, so bytes tell how many there are.
@@ -84,9 +86,8 @@ impl Fan<'_> {
                 readers.push(s.spawn(move || drain(c, line as u64, total, grouped, received)));
             }
             let mut writers = Vec::new();
-            for n in 0..self.publishers {
-                let publisher = publisher(n);
-                writers.push(s.spawn(move || send(&publisher, self.publish, per_pub)));
+            for mut c in pubs {
+                writers.push(s.spawn(move || send(&mut c, self.publish, per_pub)));
             }
             for w in writers {
                 w.join().expect("a publisher does not panic")?;
@@ -114,8 +115,7 @@ pub fn fan(
     Fan { publishers, subscribers, queue, messages, ..Fan::default() }.run(program, mode)
 }
 
-fn send(access: &Access, subject: &str, messages: u64) -> Result<()> {
-    let mut c = Client::connect(access)?;
+fn send(c: &mut Client, subject: &str, messages: u64) -> Result<()> {
     let one = format!("PUB {subject} {SIZE}\r\n{}\r\n", "x".repeat(SIZE));
     let batch = one.repeat(BATCH as usize);
     for _ in 0..messages / BATCH {
@@ -226,8 +226,9 @@ pub fn request_beside(
             });
         }
         let publishing = s.spawn(|| {
+            let mut c = Client::connect(&server.access)?;
             while !done.load(Relaxed) {
-                send(&server.access, "bench.core", 100 * BATCH)?;
+                send(&mut c, "bench.core", 200 * BATCH)?;
             }
             anyhow::Ok(())
         });
@@ -237,7 +238,7 @@ pub fn request_beside(
         done.store(true, Relaxed);
         publishing.join().expect("the publisher does not panic")?;
         // For subscribers that wait for a message to see that it is over.
-        send(&server.access, "bench.core", BATCH * subscribers)?;
+        send(&mut Client::connect(&server.access)?, "bench.core", BATCH * subscribers)?;
         answering.join().expect("the responder does not panic")?;
         Ok((meter, latency?))
     });
@@ -248,17 +249,11 @@ pub fn request_beside(
 fn respond(mut c: Client, requests: u64) -> Result<()> {
     let mut answered = 0;
     let mut out = Vec::new();
-    let payload = "y".repeat(SIZE);
+    let tail = format!(" {SIZE}\r\n{}\r\n", "y".repeat(SIZE));
     while answered < requests {
         out.clear();
-        answered += c.messages(|m| {
-            out.extend_from_slice(b"PUB ");
-            out.extend_from_slice(m.reply);
-            out.extend_from_slice(format!(" {SIZE}\r\n{payload}\r\n").as_bytes());
-        })? as u64;
-        let bytes = std::mem::take(&mut out);
-        c.send(&bytes)?;
-        out = bytes;
+        answered += c.messages(|m| put(&mut out, [b"PUB ", m.reply(), tail.as_bytes()]))? as u64;
+        c.send(&out)?;
     }
     Ok(())
 }
@@ -267,12 +262,17 @@ fn ask(access: &Access, id: u64, requests: u64) -> Result<hdrhistogram::Histogra
     let mut c = Client::connect(access)?;
     c.send(format!("SUB _INBOX.bench{id}.* 1\r\n").as_bytes())?;
     c.flush()?;
-    let payload = "x".repeat(SIZE);
+    let head = format!("PUB bench.service _INBOX.bench{id}.");
+    let tail = format!(" {SIZE}\r\n{}\r\n", "x".repeat(SIZE));
+    let mut out = Vec::new();
     let mut latency = histogram();
     for n in 0..requests {
-        let text = format!("PUB bench.service _INBOX.bench{id}.{n} {SIZE}\r\n{payload}\r\n");
+        out.clear();
+        put(&mut out, [head.as_bytes()]);
+        put_number(&mut out, n);
+        put(&mut out, [tail.as_bytes()]);
         let start = Instant::now();
-        c.send(text.as_bytes())?;
+        c.send(&out)?;
         c.count()?;
         latency.record(start.elapsed().as_nanos() as u64)?;
     }

@@ -58,7 +58,7 @@ fn count(program: &Path, run: fn(&mut Client) -> Result<()>) -> Result<u64> {
     let server = Server::start(program, Mode::Gust, &Setup { under, ..Setup::jetstream() })?;
     let mut c = Client::connect(&server.access)?;
     FILE.stream(&mut c, "S", "s.>", r#","allow_direct":true"#)?;
-    c.request("s.first", "x")?;
+    c.request("s.first", &"x".repeat(128))?;
     c.send(b"SUB _INBOX.i.* 0\r\n")?;
     run(&mut c)?;
     let log = server.stop()?;

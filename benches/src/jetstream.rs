@@ -1,15 +1,17 @@
 //! Scenarios with JetStream.
 
-use crate::client::{Access, Client};
+use crate::client::{Access, Client, Received, put, put_number};
 use crate::measure::{Meter, SETTLED, Sample, histogram};
+use crate::publishers::{Publishers, is_stored, pump};
 use crate::server::{Mode, Server, Setup};
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
-use std::collections::VecDeque;
-use std::fmt::Write as _;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
+
+/// The payload of the messages that are read.
+const PAYLOAD: [u8; 128] = [b'x'; 128];
 
 /// Where and how the streams of a scenario are kept.
 #[derive(Debug, Clone, Copy)]
@@ -86,9 +88,19 @@ pub fn until<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     }
 }
 
-/// Whether this answer to a publish says that the message is stored.
-fn is_stored(answer: &[u8]) -> bool {
-    answer.starts_with(br#"{"stream""#)
+/// Creates a stream and stores a message in it. A cluster that has just formed may drop
+/// a request, so an attempt is given up early, along with its connection and any late answer.
+fn prepare(server: &Server, store: Store, name: &str, subject: &str, more: &str) -> Result<()> {
+    until(|| {
+        let mut c = Client::connect(&server.access)?;
+        if store.replicas > 1 {
+            c.socket.tcp().set_read_timeout(Some(Duration::from_secs(2)))?;
+        }
+        store.stream(&mut c, name, subject, more)?;
+        let answer = c.request(&subject.replace('>', "first"), str::from_utf8(&PAYLOAD)?)?;
+        ensure!(is_stored(&answer), "no stream takes {subject}");
+        Ok(())
+    })
 }
 
 /// Publishes until a message is acknowledged.
@@ -103,63 +115,9 @@ pub fn store_one(c: &mut Client, subject: &str) -> Result<()> {
 /// would depend on who happened to win the election.
 pub fn one_stream(server: &Server, store: Store, more: &str) -> Result<Access> {
     let mut c = Client::connect(&server.access)?;
-    store.stream(&mut c, "S", "s.>", more)?;
-    store_one(&mut c, "s.first")?;
+    prepare(server, store, "S", "s.>", more)?;
     server.settle()?;
     Ok(server.access_of(leader(&mut c, "S")?).clone())
-}
-
-/// Publishes `messages` on `subject(n)` with up to `window` unacknowledged.
-pub fn pump(
-    access: &Access,
-    id: u64,
-    window: u64,
-    size: usize,
-    messages: u64,
-    subject: impl Fn(u64, &mut String),
-) -> Result<Histogram<u64>> {
-    let mut c = Client::connect(access)?;
-    c.send(format!("SUB _INBOX.p{id}.* 1\r\n").as_bytes())?;
-    c.flush()?;
-    let payload = "x".repeat(size);
-    let mut latency = histogram();
-    let mut sent_at: VecDeque<Instant> = VecDeque::new();
-    let (mut sent, mut acked) = (0, 0);
-    let mut out = String::new();
-    while acked < messages {
-        out.clear();
-        let now = Instant::now();
-        while sent < messages && sent - acked < window && out.len() < 256 << 10 {
-            out.push_str("PUB ");
-            subject(sent, &mut out);
-            let _ = write!(out, " _INBOX.p{id}.{sent} {size}\r\n{payload}\r\n");
-            sent_at.push_back(now);
-            sent += 1;
-        }
-        if !out.is_empty() {
-            c.send(out.as_bytes())?;
-        }
-        if window > 1 && sent < messages && sent - acked < window {
-            continue;
-        }
-        let mut error = None;
-        let n = c.messages(|m| {
-            if error.is_none() && !is_stored(m.body) {
-                error = Some(String::from_utf8_lossy(m.body).into_owned());
-            }
-        })? as u64;
-        if let Some(e) = error {
-            anyhow::bail!("publish failed: {e}");
-        }
-        let now = Instant::now();
-        for _ in 0..n {
-            if let Some(at) = sent_at.pop_front() {
-                latency.record((now - at).as_nanos() as u64)?;
-            }
-        }
-        acked += n;
-    }
-    Ok(latency)
 }
 
 /// `connections` publishers share `window` messages in flight over `streams`.
@@ -175,41 +133,40 @@ pub fn publish(
 ) -> Result<Sample> {
     let server = store.start(program, mode)?;
     let mut c = Client::connect(&server.access)?;
-    for i in 0..streams {
-        store.stream(&mut c, &format!("S{i}"), &format!("s.{i}"), "")?;
-    }
     // Streams in use are measured; what the first message costs shows `js-first-message`.
-    (0..streams).try_for_each(|i| store_one(&mut c, &format!("s.{i}")))?;
+    parallel(streams.min(16), |id| {
+        for i in (id..streams).step_by(16) {
+            prepare(&server, store, &format!("S{i}"), &format!("s.{i}"), "")?;
+        }
+        Ok(histogram())
+    })?;
     server.settle()?;
     // The first connection is at the leader, the others take turns with the servers.
     let first = leader(&mut c, "S0")?;
-    let each = messages / connections;
+    let places = (0..connections).map(|n| server.access_of(first + n));
+    let mut publishers = Publishers::connect(places, (window / connections).max(1), size)?;
+    // An ack is lost if the leader does not know of its inbox yet.
+    server.settle()?;
+    let mut count = || {
+        let info = c.api("$JS.API.STREAM.INFO.S0", "")?;
+        anyhow::Ok(info["state"]["messages"].as_u64().unwrap_or(0))
+    };
+    let (before, each) = (count()?, messages.div_ceil(connections));
+    let acked = each * connections;
     let meter = Meter::start(&server)?;
-    let latency = parallel(connections, |id| {
-        pump(
-            server.access_of(first + id),
-            id,
-            (window / connections).max(1),
-            size,
-            each,
-            |n, out| {
-                let _ = write!(out, "s.{}", (n * connections + id) % streams);
-            },
-        )
+    let latency = publishers.run(each, |n, out| {
+        put(out, [b"s."]);
+        put_number(out, n % streams);
     })?;
-    let mut sample = meter.done(&server, each * connections, Some(&latency))?;
-    if window == 1 {
-        sample.note = crate::disk::sync_time()?;
-    } else if size >= 16 << 10 {
-        sample.note = crate::disk::bandwidth()?;
-    }
-    let info = c.api("$JS.API.STREAM.INFO.S0", "")?;
-    let stored = info["state"]["messages"].as_u64().unwrap_or(0);
-    ensure!(
-        streams > 1 || stored == each * connections + 1,
-        "{stored} messages are stored, {} were acknowledged",
-        each * connections + 1
-    );
+    let mut sample = meter.done(&server, acked, Some(latency))?;
+    let stored = count()? - before;
+    ensure!(streams > 1 || stored == acked, "{stored} messages are stored, {acked} acknowledged");
+    sample.note = match (mode, crate::report::latency(&sample)) {
+        (Mode::Gust, _) if window == 1 => crate::disk::sync_time()?,
+        (Mode::Gust, _) if size >= 16 << 10 => crate::disk::bandwidth()?,
+        (Mode::Limit { .. }, Some(times)) if window == 1 => format!("an ack takes {times} µs"),
+        _ => String::new(),
+    };
     Ok(sample)
 }
 
@@ -295,11 +252,29 @@ pub fn parallel(
 
 /// Fills stream `S` on `s.>` with `messages` of 128 B over `subjects` subjects.
 fn fill(access: &Access, messages: u64, subjects: u64) -> Result<()> {
-    pump(access, 99, 4000, 128, messages, |n, out| {
-        let n = n % subjects;
-        let _ = write!(out, "s.region-{}.device.{n:012}", n % 7);
-    })?;
+    pump(access, 4000, PAYLOAD.len(), messages, |n, out| put_key(n % subjects, out))?;
     Ok(())
+}
+
+/// Appends the subject of key `n`.
+fn put_key(n: u64, out: &mut Vec<u8>) {
+    let mut digits = itoa::Buffer::new();
+    let digits = digits.format(n).as_bytes();
+    let zeros = &[b'0'; 12][digits.len()..];
+    put(out, [b"s.region-", &[b'0' + (n % 7) as u8], b".device.", zeros, digits]);
+}
+
+/// Waits for messages and calls `f` for each; fails on one that is not what was stored.
+fn take(c: &mut Client, mut f: impl FnMut(Received<'_>)) -> Result<u64> {
+    let mut wrong = None;
+    let n = c.messages(|m| {
+        if m.body.ends_with(&PAYLOAD) {
+            f(m);
+        } else {
+            wrong = Some(String::from_utf8_lossy(m.body).into_owned());
+        }
+    })?;
+    wrong.map_or(Ok(n as u64), |body| Err(anyhow::anyhow!("not a stored message: {body}")))
 }
 
 /// A pull consumer drained in batches of 100, each message acknowledged.
@@ -325,11 +300,7 @@ pub fn fetch(c: &mut Client, messages: u64) -> Result<()> {
         let mut batch = 0;
         while batch < 100 && got < messages {
             out.clear();
-            let n = c.messages(|m| {
-                out.extend_from_slice(b"PUB ");
-                out.extend_from_slice(m.reply);
-                out.extend_from_slice(b" 0\r\n\r\n");
-            })? as u64;
+            let n = take(c, |m| put(&mut out, [b"PUB ", m.reply(), b" 0\r\n\r\n"]))?;
             c.send(&out)?;
             batch += n;
             got += n;
@@ -355,7 +326,7 @@ pub fn replay(program: &Path, mode: Mode, store: Store, messages: u64) -> Result
     })?;
     let mut got = 0;
     while got < messages {
-        got += c.count()? as u64;
+        got += take(&mut c, |_| {})?;
     }
     meter.done(&server, messages, None)
 }
@@ -371,20 +342,17 @@ pub fn direct_get(program: &Path, mode: Mode, store: Store, gets: u64) -> Result
     c.flush()?;
     let meter = Meter::start(&server)?;
     let (mut sent, mut got) = (0, 0);
-    let mut out = String::new();
+    let mut out = Vec::new();
     while got < gets {
         out.clear();
         while sent < gets && sent - got < 100 {
-            let n = sent.wrapping_mul(7919) % KEYS;
-            let _ = write!(
-                out,
-                "PUB $JS.API.DIRECT.GET.S.s.region-{}.device.{n:012} _INBOX.g 0\r\n\r\n",
-                n % 7
-            );
+            put(&mut out, [b"PUB $JS.API.DIRECT.GET.S."]);
+            put_key(sent * 7919 % KEYS, &mut out);
+            put(&mut out, [b" _INBOX.g 0\r\n\r\n"]);
             sent += 1;
         }
-        c.send(out.as_bytes())?;
-        got += c.count()? as u64;
+        c.send(&out)?;
+        got += take(&mut c, |_| {})?;
     }
     meter.done(&server, gets, None)
 }
@@ -405,10 +373,7 @@ pub fn kv_put(
          \"deny_delete\":true",
     )?;
     let meter = Meter::start(&server)?;
-    let latency = pump(&access, 1, 1000, 128, messages, |n, out| {
-        let n = n.wrapping_mul(7919) % subjects;
-        let _ = write!(out, "s.region-{}.device.{n:012}", n % 7);
-    })?;
+    let latency = pump(&access, 1000, 128, messages, |n, out| put_key(n * 7919 % subjects, out))?;
     meter.done(&server, messages, Some(&latency))
 }
 
@@ -417,9 +382,7 @@ pub fn subjects(program: &Path, mode: Mode, subjects: u64) -> Result<Sample> {
     let server = FILE.start(program, mode)?;
     let access = one_stream(&server, FILE, "")?;
     let meter = Meter::start(&server)?;
-    let latency = pump(&access, 1, 1000, 16, subjects, |n, out| {
-        let _ = write!(out, "s.region-{}.device.{n:012}", n % 7);
-    })?;
+    let latency = pump(&access, 1000, 16, subjects, put_key)?;
     meter.done(&server, subjects, Some(&latency))
 }
 

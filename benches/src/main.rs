@@ -9,8 +9,12 @@ mod disk;
 mod instructions;
 mod jetstream;
 mod leafnodes;
+mod limit;
 mod measure;
 mod peers;
+mod plan;
+mod poller;
+mod publishers;
 mod replicas;
 mod report;
 mod scenario;
@@ -18,18 +22,25 @@ mod security;
 mod server;
 mod tls;
 
-use anyhow::{Context, Result, bail};
-use scenario::{SCENARIOS, Scale};
+use anyhow::{Result, bail, ensure};
+use scenario::SCENARIOS;
 use std::path::PathBuf;
 
 /// Command line.
+#[derive(Default)]
 struct Args {
     gust: PathBuf,
     reference: PathBuf,
     rounds: usize,
     scale: f64,
-    only: Vec<String>,
-    modes: Vec<server::Mode>,
+    seconds: Option<f64>,
+    only: Option<String>,
+    before: Option<PathBuf>,
+    alone: bool,
+    always: bool,
+    limit: bool,
+    goals: bool,
+    stand_in: Option<limit::StandIn>,
     json: Option<PathBuf>,
     markdown: Option<PathBuf>,
     instructions: bool,
@@ -39,6 +50,13 @@ const USAGE: &str = "gust-bench [options]
   --gust PATH        server under test (default: target/release/gust)
   --reference PATH   nats-server to compare with (default: nats-server from PATH;
                      benches/install-reference.sh installs it)
+  --before PATH      also run this earlier build of Gust
+  --alone            do not run nats-server
+  --limit            also run a stand-in that does only what no server can avoid
+  --goals            all scenarios that have a goal, with --limit --rounds 5 --seconds 0.6,
+                     and --always where the goal names it; later options override
+  --seconds S        size each contestant's rounds to take this long, where the
+                     number of messages is not part of the scenario
   --rounds N         alternating rounds per scenario, medians are reported (default 3)
   --scale F          multiply message counts (default 1.0)
   --only A,B         scenarios whose name begins with A or B; A$ is that very name
@@ -57,11 +75,7 @@ fn parse() -> Result<Args> {
         reference: "nats-server".into(),
         rounds: 3,
         scale: 1.0,
-        only: Vec::new(),
-        modes: vec![server::Mode::Gust, server::Mode::Reference],
-        json: None,
-        markdown: None,
-        instructions: false,
+        ..Args::default()
     };
     let mut p = lexopt::Parser::from_env();
     while let Some(arg) = p.next()? {
@@ -70,10 +84,16 @@ fn parse() -> Result<Args> {
             Long("reference") => args.reference = p.value()?.into(),
             Long("rounds") => args.rounds = p.value()?.parse()?,
             Long("scale") => args.scale = p.value()?.parse()?,
-            Long("only") => {
-                args.only = p.value()?.string()?.split(',').map(str::to_owned).collect();
+            Long("seconds") => args.seconds = Some(p.value()?.parse()?),
+            Long("only") => args.only = Some(p.value()?.string()?),
+            Long("before") => args.before = Some(p.value()?.into()),
+            Long("alone") => args.alone = true,
+            Long("always") => args.always = true,
+            Long("limit") => args.limit = true,
+            Long("goals") => {
+                args = Args { goals: true, limit: true, rounds: 5, seconds: Some(0.6), ..args }
             }
-            Long("always") => args.modes.push(server::Mode::ReferenceAlways),
+            Long("stand-in") => args.stand_in = Some(serde_json::from_str(&p.value()?.string()?)?),
             Long("json") => args.json = Some(p.value()?.into()),
             Long("markdown") => args.markdown = Some(p.value()?.into()),
             Long("instructions") => args.instructions = true,
@@ -98,42 +118,29 @@ fn main() -> Result<()> {
     if args.instructions {
         return instructions::check(&args.gust);
     }
-    let is_chosen = |name| args.only.iter().any(|only| format!("{name}$").starts_with(only));
-    let chosen: Vec<_> =
-        SCENARIOS.iter().filter(|s| args.only.is_empty() || is_chosen(s.name)).collect();
-    if chosen.is_empty() {
-        bail!("no scenario is called like that; --list shows them");
+    if let Some(stand_in) = args.stand_in {
+        return stand_in.run();
     }
-    let mut results = Vec::new();
-    let total = chosen.len() * args.rounds;
-    let mut done = 0;
+    let lists = [args.only.as_deref(), args.goals.then_some(plan::GOALS)];
+    let is_chosen = |name| lists.iter().flatten().all(|list| plan::is_among(name, list));
+    let chosen: Vec<_> = SCENARIOS.iter().filter(|s| is_chosen(s.name)).collect();
+    ensure!(!chosen.is_empty(), "no scenario is called like that; --list shows them");
+    let mut summary = report::Summary::new();
+    report::line(&summary.head());
     for scenario in chosen {
-        for round in 0..args.rounds.max(1) {
-            for mode in &args.modes {
-                if *mode == server::Mode::ReferenceAlways && !scenario.file {
-                    continue;
-                }
-                report::progress(done, total, &format!("{} {mode} #{}", scenario.name, round + 1));
-                let program =
-                    if *mode == server::Mode::Gust { &args.gust } else { &args.reference };
-                // With a sync for each message the whole count would take minutes.
-                let share = if *mode == server::Mode::ReferenceAlways { 0.1 } else { 1.0 };
-                let scale = Scale(args.scale * share);
-                let sample = (scenario.run)(program, *mode, scale)
-                    .with_context(|| format!("{} on {mode}", scenario.name))?;
-                results.push((scenario.name, *mode, sample));
-            }
-            done += 1;
+        let row = plan::run(&args, scenario)?;
+        report::line(&row.markdown());
+        summary.scenarios.push(row);
+        // After each row, so that a run that is cut short leaves what it has.
+        if let Some(path) = &args.json {
+            std::fs::write(path, serde_json::to_string_pretty(&summary)?)?;
+        }
+        if let Some(path) = &args.markdown {
+            std::fs::write(path, summary.markdown())?;
         }
     }
-    report::progress(done, total, "done");
-    let summary = report::Summary::new(&results);
-    report::line(&summary.markdown());
-    if let Some(path) = args.json {
-        std::fs::write(&path, summary.json()?)?;
-    }
-    if let Some(path) = args.markdown {
-        std::fs::write(&path, summary.markdown())?;
-    }
+    report::line(&summary.notes());
+    let failed: usize = summary.scenarios.iter().map(|row| row.failed).sum();
+    ensure!(failed == 0, "{failed} rounds failed; the notes below the table say why");
     Ok(())
 }

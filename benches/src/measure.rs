@@ -1,7 +1,7 @@
 //! One measurement: how much, how fast, at what cost.
 
 use crate::server::{Cost, Server};
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 use std::time::{Duration, Instant};
@@ -16,6 +16,10 @@ pub struct Sample {
     pub rate: f64,
     /// Server CPU microseconds per message.
     pub cpu_us: f64,
+    /// CPU microseconds per message of the load generator, which shares the cores.
+    pub load_us: Option<f64>,
+    /// Seconds that were measured.
+    pub elapsed: f64,
     /// Resident memory at the end, bytes.
     pub rss: u64,
     /// Latency percentiles in microseconds, where the scenario has them.
@@ -37,12 +41,13 @@ pub struct Sample {
 pub struct Meter {
     start: Instant,
     cost: Cost,
+    load_us: f64,
 }
 
 impl Meter {
     /// Starts the clock.
     pub fn start(server: &Server) -> Result<Meter> {
-        Ok(Meter { cost: server.cost()?, start: Instant::now() })
+        Ok(Meter { cost: server.cost()?, load_us: load_us()?, start: Instant::now() })
     }
 
     /// Stops it after `messages`.
@@ -59,6 +64,8 @@ impl Meter {
         Ok(Sample {
             rate: n / seconds,
             cpu_us: (cost.cpu_us - self.cost.cpu_us) / n,
+            load_us: Some((load_us()? - self.load_us) / n),
+            elapsed: seconds,
             rss: cost.rss,
             p50_us: at(0.5),
             p99_us: at(0.99),
@@ -71,4 +78,31 @@ impl Meter {
 /// A latency histogram in nanoseconds, up to a minute.
 pub fn histogram() -> Histogram<u64> {
     Histogram::new_with_bounds(1, 60_000_000_000, 3).expect("the bounds are valid")
+}
+
+/// CPU microseconds of a process, with its threads that have ended. `/proc` has only ticks.
+#[expect(unsafe_code, reason = "rustix cannot read the clock of another process")]
+pub fn cpu_us(pid: u32) -> Result<f64> {
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: each call only writes to the local variable it is given.
+    let read = unsafe {
+        libc::clock_getcpuclockid(pid as i32, &mut clock) == 0
+            && libc::clock_gettime(clock, &mut time) == 0
+    };
+    ensure!(read, "process {pid} has ended");
+    Ok(time.tv_sec as f64 * 1e6 + time.tv_nsec as f64 / 1e3)
+}
+
+/// A field of `/proc/<pid>/stat`, numbered as in proc(5).
+pub fn stat(pid: u32, field: usize) -> Result<u64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+    let rest = stat.rsplit_once(')').context("no command name in stat")?.1;
+    Ok(rest.split_ascii_whitespace().nth(field - 3).context("stat is too short")?.parse()?)
+}
+
+/// CPU microseconds of this process and its children that have ended, such as `nats bench`.
+fn load_us() -> Result<f64> {
+    let pid = std::process::id();
+    let ticks = stat(pid, 16)? + stat(pid, 17)?;
+    Ok(cpu_us(pid)? + ticks as f64 * 1e6 / rustix::param::clock_ticks_per_second() as f64)
 }

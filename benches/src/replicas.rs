@@ -1,8 +1,9 @@
 //! Scenarios that only streams with replicas have.
 
 use crate::client::{Access, Client};
-use crate::jetstream::{R3, durable, leader, one_stream, parallel, pump, store_one, until};
+use crate::jetstream::{R3, durable, leader, one_stream, parallel, store_one, until};
 use crate::measure::{Meter, Sample, histogram};
+use crate::publishers::pump;
 use crate::server::Mode;
 use anyhow::{Result, ensure};
 use hdrhistogram::Histogram;
@@ -65,7 +66,7 @@ pub fn rejoin(program: &Path, mode: Mode, bytes: u64) -> Result<Sample> {
     let follower = (leader(&mut c, "S")? + 1) % 3;
     let undisturbed = acks(&access, 20_000)?.value_at_quantile(0.99) / 1000;
     server.member(follower).kill()?;
-    pump(&access, 0, 100, SIZE, bytes / SIZE as u64, |_, out| out.push_str("s.large"))?;
+    pump(&access, 100, SIZE, bytes / SIZE as u64, |_, out| out.extend(b"s.large"))?;
     // What the kernel still has to write of that is not the follower's doing.
     rustix::fs::sync();
     server.member(follower).launch()?;
@@ -78,11 +79,16 @@ pub fn rejoin(program: &Path, mode: Mode, bytes: u64) -> Result<Sample> {
         Ok(())
     })?;
     let seconds = Some(start.elapsed().as_secs_f64());
-    let note = format!("p99 was {undisturbed} µs undisturbed");
-    Ok(Sample { seconds, note, ..meter.done(&server, 1, Some(&latency))? })
+    let sample = meter.done(&server, 1, Some(&latency))?;
+    (0..3).try_for_each(|n| server.member(n).kill())?;
+    let mut note = format!("p99 was {undisturbed} µs undisturbed");
+    if mode == Mode::Gust {
+        note = format!("{note}; {}", crate::disk::sync_beside_bulk()?);
+    }
+    Ok(Sample { seconds, note, ..sample })
 }
 
 /// Latencies of small publishes, 16 in flight.
 fn acks(access: &Access, messages: u64) -> Result<Histogram<u64>> {
-    pump(access, 1, 16, 128, messages, |_, out| out.push_str("s.a"))
+    pump(access, 16, 128, messages, |_, out| out.extend(b"s.a"))
 }

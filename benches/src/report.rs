@@ -5,23 +5,17 @@ use crate::server::Mode;
 use anyhow::Result;
 use serde::Serialize;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::io::Write as _;
+use std::io::{IsTerminal, Write as _};
 
 /// Prints a line to stdout.
 pub fn line(text: &str) {
     let _ = writeln!(std::io::stdout(), "{text}");
 }
 
-/// Draws the progress bar on stderr.
-pub fn progress(done: usize, total: usize, what: &str) {
-    let width = 30;
-    let full = done * width / total.max(1);
-    let bar = format!("{}{}", "#".repeat(full), "-".repeat(width - full));
-    let _ = write!(std::io::stderr(), "\r\x1b[K[{bar}] {done}/{total} {what}");
-    let _ = std::io::stderr().flush();
-    if done == total {
-        let _ = writeln!(std::io::stderr());
+/// Says what runs now, if stderr is a terminal.
+pub fn progress(what: &str) {
+    if std::io::stderr().is_terminal() {
+        let _ = write!(std::io::stderr(), "\r\x1b[K{what}");
     }
 }
 
@@ -30,122 +24,145 @@ pub fn progress(done: usize, total: usize, what: &str) {
 pub struct Summary {
     machine: String,
     date: String,
-    scenarios: Vec<Row>,
-}
-
-#[derive(Debug, Serialize)]
-struct Row {
-    name: String,
-    servers: BTreeMap<String, Sample>,
-    rate_ratio: Option<f64>,
-    cpu_ratio: Option<f64>,
-    rss_ratio: Option<f64>,
-    always_ratio: Option<f64>,
+    /// Those that are done.
+    pub scenarios: Vec<Row>,
 }
 
 impl Summary {
-    /// Takes the medians.
-    pub fn new(results: &[(&'static str, Mode, Sample)]) -> Summary {
-        let mut names: Vec<&str> = Vec::new();
-        for (name, _, _) in results {
-            if !names.contains(name) {
-                names.push(name);
-            }
-        }
-        let scenarios = names.into_iter().map(|n| row(n, results)).collect();
-        Summary { machine: machine(), date: date(), scenarios }
+    /// One without rows.
+    pub fn new() -> Summary {
+        Summary { machine: machine(), date: date(), scenarios: Vec::new() }
     }
 
-    /// The table.
+    /// What stands above the rows.
+    pub fn head(&self) -> String {
+        format!(
+            "Machine: {}. Date: {}.\n\n\
+             | scenario | gust | nats-server | × | limit | limit × | CPU µs gust / nats | × | \
+             vs always × | p50 / p99 / p99.9 µs gust | nats-server | RSS MiB gust / nats | \
+             load CPU µs gust / nats | rounds |\n{}|",
+            self.machine,
+            self.date,
+            "|---".repeat(14)
+        )
+    }
+
+    /// What stands below them.
+    pub fn notes(&self) -> String {
+        self.scenarios.iter().flat_map(|row| &row.notes).map(|note| format!("\n- {note}")).collect()
+    }
+
+    /// The whole table.
     pub fn markdown(&self) -> String {
-        let mut out = String::new();
-        let _ = writeln!(out, "Machine: {}. Date: {}.\n", self.machine, self.date);
-        let _ = writeln!(
-            out,
-            "| scenario | gust | nats-server | × | CPU µs gust / nats | × | vs always × | \
-             p50 / p99 / p99.9 µs gust | nats-server | RSS MiB gust / nats |\n\
-             |---|---|---|---|---|---|---|---|---|---|"
-        );
-        for r in &self.scenarios {
-            let get = |m: Mode| r.servers.get(&m.to_string());
-            let (g, n) = (get(Mode::Gust), get(Mode::Reference));
-            let main = |s: Option<&Sample>| match s {
-                None => "–".to_owned(),
-                Some(Sample { per_peer: Some(b), .. }) => format!("{:.1} KiB", b / 1024.0),
-                Some(s) => s.seconds.map_or_else(|| rate(s.rate), |t| format!("{t:.2} s")),
-            };
-            let cpu = |s: Option<&Sample>| s.map_or("–".into(), |s| format!("{:.2}", s.cpu_us));
-            let lat = |s: Option<&Sample>| match s
-                .and_then(|s| Some((s.p50_us?, s.p99_us?, s.p999_us?)))
-            {
-                Some((a, b, c)) => format!("{a:.0} / {b:.0} / {c:.0}"),
-                None => "–".into(),
-            };
-            let rss = |s: Option<&Sample>| {
-                s.map_or("–".into(), |s| format!("{:.0}", s.rss as f64 / 1048576.0))
-            };
-            let x = |v: Option<f64>| v.map_or("–".into(), |v| format!("{v:.2}"));
-            let _ = writeln!(
-                out,
-                "| {} | {} | {} | **{}** | {} / {} | {} | {} | {} | {} | {} / {} |",
-                r.name,
-                main(g),
-                main(n),
-                x(r.rate_ratio),
-                cpu(g),
-                cpu(n),
-                x(r.cpu_ratio),
-                x(r.always_ratio),
-                lat(g),
-                lat(n),
-                rss(g),
-                rss(n)
-            );
-        }
-        for r in &self.scenarios {
-            for (server, sample) in r.servers.iter().filter(|(_, s)| !s.note.is_empty()) {
-                let _ = write!(out, "\n- `{}`, {server}: {}", r.name, sample.note);
-            }
-        }
-        out
-    }
-
-    /// The document.
-    pub fn json(&self) -> Result<String> {
-        Ok(serde_json::to_string_pretty(self)?)
+        let rows: Vec<_> = self.scenarios.iter().map(Row::markdown).collect();
+        format!("{}\n{}\n{}\n", self.head(), rows.join("\n"), self.notes())
     }
 }
 
-fn row(name: &str, results: &[(&'static str, Mode, Sample)]) -> Row {
-    let mut servers = BTreeMap::new();
-    for mode in [Mode::Gust, Mode::Reference, Mode::ReferenceAlways] {
-        let mut samples: Vec<&Sample> = results
-            .iter()
-            .filter(|(n, m, _)| *n == name && *m == mode)
-            .map(|(_, _, s)| s)
-            .collect();
-        if samples.is_empty() {
-            continue;
+/// The results of one scenario.
+#[derive(Debug, Default, Serialize)]
+pub struct Row {
+    name: &'static str,
+    rounds: usize,
+    /// Rounds of any contestant that gave no result.
+    pub failed: usize,
+    servers: BTreeMap<String, Sample>,
+    notes: Vec<String>,
+}
+
+impl Row {
+    /// Takes the medians.
+    pub fn new(
+        name: &'static str,
+        rounds: usize,
+        results: impl Iterator<Item = (Mode, Vec<Result<Sample>>)>,
+    ) -> Row {
+        let mut row = Row { name, rounds, ..Row::default() };
+        for (mode, results) in results {
+            let mut note = |text: &str| row.notes.push(format!("`{name}`, {mode}: {text}"));
+            for e in results.iter().filter_map(|result| result.as_ref().err()) {
+                note(&format!("a round failed: {e:#}"));
+                row.failed += 1;
+            }
+            let Some(sample) = median(results.into_iter().flatten().collect()) else { continue };
+            if !sample.note.is_empty() {
+                note(&sample.note);
+            }
+            row.servers.insert(mode.to_string(), sample);
         }
-        samples.sort_by(|a, b| a.rate.total_cmp(&b.rate));
-        let mut median = samples[samples.len() / 2].clone();
-        let mut cpus: Vec<f64> = samples.iter().map(|s| s.cpu_us).collect();
-        cpus.sort_by(f64::total_cmp);
-        median.cpu_us = cpus[cpus.len() / 2];
-        servers.insert(mode.to_string(), median);
+        row
     }
-    let ratio = |f: &dyn Fn(&Sample) -> f64, other: Mode| {
-        let a = f(servers.get(&Mode::Gust.to_string())?);
-        let b = f(servers.get(&other.to_string())?);
-        (b > 0.0).then(|| a / b)
+
+    /// Its line of the table, and one more for the earlier build.
+    pub fn markdown(&self) -> String {
+        let now = self.line(self.name, self.get(Mode::Gust));
+        match self.get(Mode::Before) {
+            None => now,
+            before => format!("{now}\n{}", self.line("↳ before", before)),
+        }
+    }
+
+    fn get(&self, mode: Mode) -> Option<&Sample> {
+        self.servers.get(&mode.to_string())
+    }
+
+    fn line(&self, title: &str, gust: Option<&Sample>) -> String {
+        let (nats, limit) = (self.get(Mode::Reference), self.get(Mode::Limit { threads: 1 }));
+        let both =
+            |f: fn(&Sample) -> String| format!("{} / {}", cell(gust.map(f)), cell(nats.map(f)));
+        let cells = [
+            title.to_owned(),
+            cell(gust.map(result)),
+            cell(nats.map(result)),
+            format!("**{}**", ratio(gust, nats, |s| s.rate)),
+            cell(limit.map(result)),
+            ratio(limit, nats, |s| s.rate),
+            both(|s| format!("{:.2}", s.cpu_us)),
+            ratio(gust, nats, |s| s.cpu_us),
+            ratio(gust, self.get(Mode::ReferenceAlways), |s| s.rate),
+            cell(gust.and_then(latency)),
+            cell(nats.and_then(latency)),
+            both(|s| format!("{:.0}", s.rss as f64 / 1048576.0)),
+            both(|s| cell(s.load_us.map(|us| format!("{us:.2}")))),
+            match self.failed {
+                0 => self.rounds.to_string(),
+                failed => format!("{}, {failed} failed", self.rounds),
+            },
+        ];
+        format!("| {} |", cells.join(" | "))
+    }
+}
+
+/// The round with the median rate, with the median CPU times of all rounds.
+fn median(mut samples: Vec<Sample>) -> Option<Sample> {
+    let middle = |mut values: Vec<f64>| {
+        values.sort_by(f64::total_cmp);
+        values.get(values.len() / 2).copied()
     };
-    Row {
-        name: name.to_owned(),
-        rate_ratio: ratio(&|s| s.rate, Mode::Reference),
-        cpu_ratio: ratio(&|s| s.cpu_us, Mode::Reference),
-        rss_ratio: ratio(&|s| s.rss as f64, Mode::Reference),
-        always_ratio: ratio(&|s| s.rate, Mode::ReferenceAlways),
-        servers,
+    let cpu_us = middle(samples.iter().map(|s| s.cpu_us).collect())?;
+    let load_us = middle(samples.iter().filter_map(|s| s.load_us).collect());
+    samples.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+    Some(Sample { cpu_us, load_us, ..samples.swap_remove(samples.len() / 2) })
+}
+
+fn cell(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "–".into())
+}
+
+fn ratio(a: Option<&Sample>, b: Option<&Sample>, f: fn(&Sample) -> f64) -> String {
+    cell(a.zip(b).filter(|(_, b)| f(b) > 0.0).map(|(a, b)| format!("{:.2}", f(a) / f(b))))
+}
+
+/// The percentiles of a sample that has them.
+pub fn latency(s: &Sample) -> Option<String> {
+    Some(format!("{:.0} / {:.0} / {:.0}", s.p50_us?, s.p99_us?, s.p999_us?))
+}
+
+fn result(sample: &Sample) -> String {
+    match sample {
+        Sample { per_peer: Some(bytes), .. } => format!("{:.1} KiB", bytes / 1024.0),
+        Sample { seconds: Some(seconds), .. } => format!("{seconds:.2} s"),
+        _ => rate(sample.rate),
     }
 }
 

@@ -1,9 +1,12 @@
-//! Starting the two servers under the same conditions and reading what they
+//! Starting the servers under the same conditions and reading what they
 //! cost from the kernel's books.
 
 use crate::client::{Access, Client};
+use crate::limit::StandIn;
+use crate::measure::{cpu_us, stat};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
+use std::ffi::OsString;
 use std::fmt;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -19,6 +22,13 @@ pub enum Mode {
     Reference,
     /// nats-server with `sync_interval: always`.
     ReferenceAlways,
+    /// An earlier build of Gust.
+    Before,
+    /// The stand-in that shows the limit of the machine.
+    Limit {
+        /// Its event loops.
+        threads: usize,
+    },
 }
 
 impl fmt::Display for Mode {
@@ -27,6 +37,8 @@ impl fmt::Display for Mode {
             Self::Gust => "gust",
             Self::Reference => "nats-server",
             Self::ReferenceAlways => "nats-server always",
+            Self::Before => "before",
+            Self::Limit { .. } => "limit",
         })
     }
 }
@@ -109,6 +121,11 @@ impl Server {
         for number in 1..routes.len() {
             first.others.push(Self::start_one(program, mode, setup, number, &routes)?);
         }
+        if let (Mode::Limit { .. }, Some(leader)) = (mode, first.others.last()) {
+            // Stand-ins forward nothing: all clients go to the leader.
+            first.access = leader.access.clone();
+            first.others.iter_mut().for_each(|other| other.access = first.access.clone());
+        }
         first.settle()?;
         Ok(first)
     }
@@ -132,7 +149,7 @@ impl Server {
     /// Waits until the servers of a cluster know of each other's new subscriptions: they
     /// tell them in order, so a later one that is known says so.
     pub fn settle(&self) -> Result<()> {
-        if self.others.is_empty() {
+        if self.others.is_empty() || matches!(self.mode, Mode::Limit { .. }) {
             return Ok(());
         }
         let all = || std::iter::once(self).chain(&self.others);
@@ -150,7 +167,7 @@ impl Server {
         number: usize,
         routes: &[u16],
     ) -> Result<Server> {
-        let dir = base().join(format!("{}-{}-{number}", std::process::id(), mode as u8));
+        let dir = base().join(format!("{}-{mode}-{number}", std::process::id()).replace(' ', "-"));
         let _ = std::fs::remove_dir_all(&dir);
         std::fs::create_dir_all(&dir)?;
         let mut server = Server {
@@ -172,9 +189,13 @@ impl Server {
         Ok(server)
     }
 
-    /// Starts the process and waits until it takes clients.
-    pub fn launch(&mut self) -> Result<()> {
-        let port = free_port()?;
+    /// Writes the configuration; returns the arguments that start the program with it.
+    fn configure(&self, port: u16) -> Result<[OsString; 2]> {
+        if let Mode::Limit { threads } = self.mode {
+            let (jetstream, routes) = (self.setup.jetstream, self.routes.clone());
+            let stand_in = StandIn { port, jetstream, threads, number: self.number, routes };
+            return Ok(["--stand-in".into(), serde_json::to_string(&stand_in)?.into()]);
+        }
         let store = std::path::absolute(self.dir.join("store"))?;
         let config = self.dir.join("server.conf");
         let mut text = format!("listen: 127.0.0.1:{port}\nmax_connections: 100000\n");
@@ -212,12 +233,17 @@ impl Server {
             ));
         }
         std::fs::write(&config, text)?;
+        Ok(["-c".into(), config.into()])
+    }
+
+    /// Starts the process and waits until it takes clients.
+    pub fn launch(&mut self) -> Result<()> {
+        let port = free_port()?;
         let log = std::fs::File::create(self.dir.join("log"))?;
         let mut words = self.setup.under.iter().map(Path::new).chain([&*self.program]);
         self.child = Command::new(words.next().unwrap_or(&self.program))
             .args(words)
-            .arg("-c")
-            .arg(&config)
+            .args(self.configure(port)?)
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
@@ -280,16 +306,7 @@ impl Server {
 
     fn own_cost(&self) -> Result<Cost> {
         let pid = self.child.id();
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        let rest = stat.rsplit_once(')').context("no command name in stat")?.1;
-        let field = |n: usize| -> f64 {
-            rest.split_ascii_whitespace().nth(n).and_then(|f| f.parse().ok()).unwrap_or(0.0)
-        };
-        let tick_us = 1e6 / rustix::param::clock_ticks_per_second() as f64;
-        Ok(Cost {
-            cpu_us: (field(11) + field(12)) * tick_us,
-            rss: (field(21) as u64) * rustix::param::page_size() as u64,
-        })
+        Ok(Cost { cpu_us: cpu_us(pid)?, rss: stat(pid, 24)? * rustix::param::page_size() as u64 })
     }
 }
 
