@@ -46,6 +46,8 @@ counters! {
     out_msgs,
     /// Their bytes.
     out_bytes,
+    /// Those messages that were queued in runs.
+    out_run_msgs,
     /// Messages received from other servers.
     in_route_msgs,
     /// Their bytes.

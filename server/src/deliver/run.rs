@@ -122,7 +122,11 @@ impl<'a> Run<'a> {
         if is_used_up {
             self.shard.used_up(self.account, sub, client);
         }
-        if self.shard.queued(self.account, client, pushed, taken, bytes, sum) { taken } else { 0 }
+        if !self.shard.queued(self.account, client, pushed, taken, bytes, sum) {
+            return 0;
+        }
+        crate::stats::add(&self.shard.stats.out_run_msgs, taken as u64);
+        taken
     }
 
     fn message(&self, m: &Parts<'a>) -> Message<'a> {

@@ -83,13 +83,14 @@ impl Room {
 const CONTROL: u64 = 4;
 
 /// Work a shard has done since its last turn. A message out costs about as much as two
-/// in, and a message in as much as copying a KiB.
+/// in, a quarter of that in a run, and a message in as much as copying a KiB.
 pub fn work(stats: &LocalStats) -> u64 {
     let bytes = stats.in_bytes.get() + stats.out_bytes.get();
     let routed = stats.in_route_bytes.get() + stats.out_route_bytes.get();
     let came = stats.in_msgs.get() + stats.in_route_msgs.get();
     let went = stats.out_msgs.get() + stats.out_route_msgs.get();
-    came + 2 * went + (bytes + routed) / 1024 + CONTROL * stats.control.get()
+    let saved = stats.out_run_msgs.get() * 3 / 2;
+    came + 2 * went - saved + (bytes + routed) / 1024 + CONTROL * stats.control.get()
 }
 
 /// How many messages of `size` bytes, with so many `copies` each, are that much [`work`].

@@ -6,9 +6,10 @@
 //! page allocated, filled, marked dirty and written back for every 4 KiB).
 
 use super::DiskFile;
+use memmap2::MmapMut;
 use parking_lot::Mutex;
 use std::fs::{File, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, Read};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +17,13 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Offsets, lengths and addresses of direct writes are multiples of this.
 const ALIGN: usize = 4096;
-/// Bytes per write; stays in the L2 cache.
-const CHUNK: usize = 1 << 20;
+/// Bytes per write of a log that has little to do,
+const QUIET: usize = 256 << 10;
+/// until it has written so many,
+const BUSY_AFTER: usize = 4 << 20;
+/// and from then on: one huge page. A device takes each piece of physical memory by itself, so the
+/// reference machine syncs 620 MB/s from such a page, and 280 from small ones.
+const CHUNK: usize = 2 << 20;
 
 /// A file with two descriptors: one that bypasses the page cache for writes of
 /// whole pages, and a plain one for everything else. The kernel keeps both
@@ -48,25 +54,23 @@ impl DirectFile {
 
     fn write(&self, bufs: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
         let mut staging = self.staging.lock();
-        let mut at = offset;
+        let buffer = staging.buffer(bufs.iter().map(|b| b.len()).sum())?;
+        let (mut at, mut len) = (offset, 0);
         for b in bufs {
             let mut rest: &[u8] = b;
             while !rest.is_empty() {
-                rest = staging.fill(rest);
-                if staging.len == CHUNK {
-                    at = self.write_staged(&mut staging, at)?;
+                len += rest.read(&mut buffer[len..])?;
+                if len == buffer.len() {
+                    (at, len) = (self.write_staged(buffer, at)?, 0);
                 }
             }
         }
-        self.write_staged(&mut staging, at).map(|_| ())
+        self.write_staged(&buffer[..len], at).map(|_| ())
     }
 
-    /// Returns the offset after what was staged.
-    fn write_staged(&self, staging: &mut Staging, at: u64) -> io::Result<u64> {
-        let len = std::mem::take(&mut staging.len);
-        let Some(bytes) = staging.bytes.get(staging.start..staging.start + len) else {
-            return Ok(at);
-        };
+    /// Returns the offset after `bytes`.
+    fn write_staged(&self, bytes: &[u8], at: u64) -> io::Result<u64> {
+        let len = bytes.len();
         if !self.refused.load(Relaxed) {
             match self.direct.write_all_at(bytes, at) {
                 Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
@@ -118,28 +122,45 @@ impl DiskFile for DirectFile {
 /// first write.
 pub(super) type SharedStaging = Arc<Mutex<Staging>>;
 
-/// An aligned buffer of [`CHUNK`] bytes within a slightly larger one.
+/// An aligned buffer.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
-    bytes: Vec<u8>,
-    start: usize,
-    len: usize,
+    /// With room for a huge page wherever it lies. What is not written to takes no memory.
+    map: Option<MmapMut>,
+    /// Bytes that went through it.
+    written: usize,
 }
 
 impl Staging {
-    /// Copies what fits; returns the rest.
-    fn fill<'a>(&mut self, from: &'a [u8]) -> &'a [u8] {
-        if self.bytes.is_empty() {
-            self.bytes = vec![0; CHUNK + ALIGN];
-            self.start = self.bytes.as_ptr().addr().wrapping_neg() % ALIGN;
+    /// The buffer for a write of `len` bytes, which may take several fillings.
+    fn buffer(&mut self, len: usize) -> io::Result<&mut [u8]> {
+        let was_busy = self.written >= BUSY_AFTER;
+        self.written = self.written.saturating_add(len);
+        let is_busy = self.written >= BUSY_AFTER;
+        let map = match self.map.take() {
+            Some(map) if was_busy == is_busy => map,
+            _ => MmapMut::map_anon(2 * CHUNK)?,
+        };
+        let map = self.map.insert(map);
+        let start = map.as_ptr().addr().wrapping_neg() % CHUNK;
+        #[cfg(target_os = "linux")]
+        if is_busy && !was_busy {
+            make_huge(map, start);
         }
-        let n = from.len().min(CHUNK - self.len);
-        let (now, later) = from.split_at(n);
-        let at = self.start + self.len;
-        self.bytes[at..at + n].copy_from_slice(now);
-        self.len += n;
-        later
+        Ok(&mut map[start..][..if is_busy { CHUNK } else { QUIET }])
     }
+}
+
+/// Asks for a huge page at `start`, also in a process that wants none for its heap. Without
+/// one, all works as before.
+#[cfg(target_os = "linux")]
+fn make_huge(map: &mut MmapMut, start: usize) {
+    use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+    let Ok(were_disabled) = transparent_huge_pages_are_disabled() else { return };
+    let _ = map.advise(memmap2::Advice::HugePage);
+    let _ = disable_transparent_huge_pages(false);
+    map[start] = 1;
+    let _ = disable_transparent_huge_pages(were_disabled);
 }
 
 #[cfg(target_os = "linux")]

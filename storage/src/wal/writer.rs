@@ -287,7 +287,7 @@ impl Wal {
         let (file, pos) = (self.current(), self.pos);
         let end = pos + total;
         let ahead = if end > self.touched && total <= SMALL {
-            let step = if capacity < 16 * AHEAD { AHEAD / 2 } else { AHEAD };
+            let step = (capacity / 8).next_power_of_two().clamp(AHEAD / 8, AHEAD);
             end.next_multiple_of(step).min(capacity).max(end)
         } else {
             end
@@ -440,8 +440,8 @@ const LARGEST_BATCH: u64 = 1 << 30;
 /// A small write into space that was only reserved goes on with zeros up to a
 /// multiple of this: the sync after a first write into reserved space commits
 /// the file system's journal, which costs as much as the sync itself. So one
-/// page in 128 pays, which keeps that out of the p99. Small files take half steps.
-const AHEAD: u64 = 512 << 10;
+/// page in 512 pays, which keeps that out of the p99. Small files take smaller steps.
+const AHEAD: u64 = 2 << 20;
 /// A larger write carries that cost alone: zeros would double what the disk has to write.
 const SMALL: u64 = 32 << 10;
 

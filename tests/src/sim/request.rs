@@ -6,7 +6,8 @@ use gust_jetstream::config::{CreateConsumerRequest, StreamConfig};
 use gust_jetstream::stream::{Cx, Inbound, Purge, Stream, Token};
 use gust_node::engine::Input;
 use gust_node::io::Io;
-use gust_node::{Member, StreamCall, StreamMail};
+use gust_node::{Member, Parcel, StreamCall, StreamMail};
+use gust_wire::run::{Parts, SMALL};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
@@ -102,4 +103,24 @@ fn call(
         });
     };
     Input::Visit(group, Box::new(visit))
+}
+
+/// Puts small messages into parcels, as a shard of the server does.
+pub fn pack(inputs: impl Iterator<Item = Input<Everybody>>) -> Vec<Input<Everybody>> {
+    let mut all = Vec::new();
+    for input in inputs {
+        match input {
+            Input::Call(m) if m.headers.len() + m.payload.len() <= SMALL => {
+                let StreamMail { subject, reply, headers, payload, .. } = &m;
+                if !matches!(all.last(), Some(Input::Parcel(open)) if !open.is_full()) {
+                    all.push(Input::Parcel(Parcel::default()));
+                }
+                if let Some(Input::Parcel(open)) = all.last_mut() {
+                    open.fill(m.group, &m.call, &[Parts { subject, reply, headers, payload }]);
+                }
+            }
+            other => all.push(other),
+        }
+    }
+    all
 }

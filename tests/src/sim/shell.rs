@@ -320,7 +320,7 @@ impl Shell {
         // Mail may come in the middle of what belongs together.
         let n = self.inbox[shard].len() as u64;
         let n = n - self.rng.borrow_mut().below(n);
-        for input in self.inbox[shard].drain(..n as usize).collect::<Vec<_>>() {
+        for input in super::request::pack(self.inbox[shard].drain(..n as usize)) {
             self.step(shard, now, |engine, io| engine.input(io, input));
         }
         let mut next = Next::Now;

@@ -12,7 +12,7 @@
 
 use crate::copied::discard;
 use crate::room;
-use gust_cluster::view::{FileKind, MOST_PAGES, Piece, View, ViewId};
+use gust_cluster::view::{FileKind, Piece, View, ViewId};
 use gust_storage::disk::{Disk, DiskFile, OpenMode};
 use gust_storage::encryption::whole;
 use gust_storage::store::file::{own_block, own_index};
@@ -21,7 +21,10 @@ use std::io;
 use std::sync::Arc;
 
 /// Parts that are under way at the same time.
-const WINDOW: usize = 4;
+const WINDOW: usize = 8;
+/// Bytes of a part. Each is synced by itself: a sync of the log that comes behind that of a whole
+/// block waits 30 ms.
+const PIECE: u64 = 256 << 10;
 /// Most bytes of a file that is collected in memory: what a block can have.
 const MAX_BARE: u64 = 1 << 32;
 
@@ -120,7 +123,7 @@ impl Fetch {
         if self.asked.len() >= WINDOW {
             return None;
         }
-        let len = (current.wanted.len - current.next).min(u64::from(MOST_PAGES)) as u32;
+        let len = (current.wanted.len - current.next).min(PIECE) as u32;
         let piece = Piece { id: self.id, place: current.place, from: current.next, len };
         current.next += u64::from(len);
         self.asked.insert(piece);
@@ -213,7 +216,8 @@ impl Fetch {
             current.bare[from..end].copy_from_slice(bytes);
             return self.go_on(disk);
         }
-        let written = current.file.write_all_at(bytes, piece.from);
+        let written =
+            current.file.write_all_at(bytes, piece.from).and_then(|()| current.file.sync());
         written.map_err(|e| writing(&current.path, &e))?;
         self.go_on(disk)
     }

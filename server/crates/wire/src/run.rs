@@ -82,6 +82,7 @@ impl Packed {
 
     /// Appends a copy.
     pub fn push(&mut self, m: &Parts<'_>) {
+        self.bytes.reserve(m.subject.len() + m.reply.len() + m.size());
         let mut put = |part: &[u8]| {
             if !part.is_empty() {
                 self.bytes.extend_from_slice(part);

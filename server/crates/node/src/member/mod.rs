@@ -329,8 +329,7 @@ impl<A: Account> Member<A> {
 
     /// The time to arm a timer for, if the one armed is later or there is none.
     pub(crate) fn rearm(&mut self) -> Option<i64> {
-        let at =
-            [self.stream.next_deadline(), self.wakes_at(), self.reads_due(), self.commit_due()];
+        let at = [self.stream.next_deadline(), self.wakes_at(), self.reads_due(), self.pace_due()];
         let at = at.into_iter().flatten().min()?;
         if at < self.timer {
             self.timer = at;
@@ -348,7 +347,7 @@ impl<A: Account> Member<A> {
             more = self.with_cx(io, Stream::turn);
             self.join_others();
             while !self.is_to_join()
-                && let Some(entry) = self.refused.pop_front().or_else(|| self.next_entry())
+                && let Some(entry) = self.refused.pop_front().or_else(|| self.next_entry(io))
             {
                 if self.sleep.is_some() {
                     self.refused.push_front(entry);

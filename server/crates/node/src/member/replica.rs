@@ -18,7 +18,6 @@ use crate::servers::Servers;
 use crate::unused::Unused;
 use gust_jetstream::config::{ConsumerConfig, RetentionPolicy};
 use gust_jetstream::consumer::Stop;
-use gust_jetstream::effect::Nanos;
 use gust_jetstream::stream::{Stream, is_public};
 use gust_raft::eraftpb::{Message, MessageType};
 use gust_raft::{Group, RestoreError, Restored, Settings};
@@ -79,8 +78,8 @@ pub(super) struct Peers {
     pub servers: Arc<Servers>,
     /// Whether it is ticked.
     pub dormancy: Dormancy,
-    /// A commit that followers were not told, and when they are if no entry does it.
-    pub untold: Option<(u64, Nanos)>,
+    /// What it holds back as leader.
+    pub pace: super::pace::Pace,
     /// Another replica is to lead.
     pub hand_over: Option<HandOver>,
     /// It is bound to direct gets of its stream, and of the one it mirrors.
