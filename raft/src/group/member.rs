@@ -272,6 +272,11 @@ impl Group {
     /// `member` went on from an offer, or will not. Until this is said it gets nothing
     /// else.
     pub fn report_offer(&mut self, member: u64, taken: bool) {
+        let progress = self.node.raft.prs().get(member);
+        if let Some(p) = progress.filter(|p| p.state == ProgressState::Snapshot) {
+            self.catching_up.retain(|(id, _)| *id != member);
+            self.catching_up.extend(taken.then_some((member, p.pending_snapshot)));
+        }
         let status = if taken { SnapshotStatus::Finish } else { SnapshotStatus::Failure };
         self.node.report_snapshot(member, status);
     }

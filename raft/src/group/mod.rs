@@ -101,6 +101,8 @@ pub struct Group {
     seal: (u64, u64, u64),
     /// The last term it led, and the last index when that began.
     led: (u64, u64),
+    /// Members that were offered the state at this index, until they have caught up from there.
+    catching_up: Vec<(u64, u64)>,
     offered: Option<Box<Offer>>,
     reads: Vec<Read>,
 }
@@ -180,6 +182,7 @@ impl Group {
             changed_at: 0,
             seal: (0, 0, 0),
             led: (0, 0),
+            catching_up: Vec::new(),
             offered: None,
             reads: Vec::new(),
         };

@@ -10,8 +10,8 @@ use raft_proto::eraftpb::{Entry, Message, MessageType};
 /// Bytes of applied entries that are kept for members which do not have them yet. Who is
 /// further behind gets an [offer](crate::Offer).
 pub const MAX_TAIL: usize = 4 << 20;
-/// The same while a member fetches what it was offered: if the entries behind that were
-/// gone when it is done, it would have to begin again, for ever. Half of it is for what is
+/// The same while a member fetches what it was offered, and then the entries behind that: if they
+/// were gone, it would have to begin again, for ever. Half of it is for what is
 /// written while that member puts in place what it has.
 pub const MAX_COPIED: usize = 128 << 20;
 
@@ -113,10 +113,17 @@ impl Group {
         let applied = self.applied_index();
         let mut everywhere = if self.is_leader() { applied } else { 0 };
         let mut copied = None;
-        for (_, p) in self.node.raft.prs().iter().filter(|(id, _)| **id != self.node.raft.id) {
-            let mut has = p.matched;
-            if p.state == ProgressState::Snapshot {
-                has = has.max(p.pending_snapshot);
+        let (before, log) = (std::mem::take(&mut self.catching_up), self.node.store());
+        for (&id, p) in self.node.raft.prs().iter().filter(|(id, _)| **id != self.node.raft.id) {
+            let offered = match p.state {
+                ProgressState::Snapshot => Some(p.pending_snapshot),
+                ProgressState::Replicate if log.bytes() <= MAX_TAIL / 2 => None,
+                _ => before.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
+            };
+            let has = p.matched.max(offered.unwrap_or(0));
+            let can_follow = p.state == ProgressState::Snapshot || has >= log.dropped();
+            if offered.is_some() && can_follow && self.is_leader() {
+                self.catching_up.push((id, has));
                 copied = Some(copied.map_or(has, |c: u64| c.min(has)));
             }
             everywhere = everywhere.min(has);

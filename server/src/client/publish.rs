@@ -113,6 +113,10 @@ impl Session {
             return 0;
         }
         let found = self.cache.lookup(&account.interest, last.subject);
+        // Nobody can tell how much work lies behind an import.
+        if found.plain.iter().any(|sub| matches!(sub.target, Target::Receiver(_))) {
+            return 0;
+        }
         // Others may leave a request to be answered with 503.
         let is_stored =
             matches!(&found.plain[..], [only] if matches!(only.target, Target::Stream { .. }));

@@ -1,5 +1,5 @@
 //! Delivering a [run](gust_wire::run): each receiver takes all of it, and then the next one does.
-//! Every subscription sees the publisher's order.
+//! Every connection sees the publisher's order.
 
 use super::{Delivered, Hand, Message, Origin};
 use crate::account::AccountState;
@@ -39,7 +39,7 @@ impl<'a> Run<'a> {
     /// As [`Shard::deliver`] for each. Returns the highest fill of a receiver's queue, in bytes.
     pub fn deliver(&self, all: &[Parts<'a>]) -> usize {
         let Run { shard, account, found, origin, .. } = *self;
-        if all.len() < SHORTEST || !found.is_local() {
+        if all.len() < SHORTEST || !found.is_local() || self.serves_a_client_twice() {
             let one = |m| shard.deliver(account, found, &self.message(m), origin, b"").fullest;
             return all.iter().map(one).max().unwrap_or(0);
         }
@@ -55,6 +55,16 @@ impl<'a> Run<'a> {
             self.deal(&group.members, all, &mut sum);
         }
         sum.fullest
+    }
+
+    /// Whether a client may get a message twice: it expects both copies before the next message.
+    fn serves_a_client_twice(&self) -> bool {
+        let MatchResult { plain, queues, .. } = self.found;
+        let all = plain.iter().chain(queues.iter().flat_map(|group| &group.members));
+        plain.len() + queues.len() > 1 && {
+            let mut seen = hashbrown::HashSet::with_capacity(self.found.fanout());
+            all.filter_map(|sub| sub.client()).any(|client| !seen.insert(client.cid))
+        }
     }
 
     /// Members take turns, from a random one on.

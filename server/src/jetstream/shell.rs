@@ -26,7 +26,6 @@ use gust_raft::Ticket;
 use gust_raft::eraftpb::{self, MessageType};
 use gust_storage::wal::Lsn;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::oneshot;
@@ -51,8 +50,6 @@ pub struct Streams {
     facts: [Cell<Option<Facts>>; 2],
     /// Messages that are [held back](Shard::hold_back) and their bytes, while that is so.
     held: RefCell<Option<(Vec<StreamMail>, usize)>>,
-    /// Groups that were not told of subscribers meanwhile, so that they push nothing.
-    untold: RefCell<BTreeSet<u64>>,
 }
 
 impl Streams {
@@ -285,10 +282,12 @@ impl Shard {
     /// From now on messages for streams that only this server has wait, or those that did go on.
     pub fn hold_back(&self, is_on: bool) {
         let (held, _) = self.streams.held.replace(is_on.then(<_>::default)).unwrap_or_default();
-        held.into_iter().for_each(|mail| self.take_in(mail));
-        for group in self.streams.untold.take() {
-            self.input(Input::Interest(group, ">".into()));
+        for (group, _) in self.streams.each(|_| ()) {
+            if !is_on || self.account_if_alone(group).is_some() {
+                self.input(Input::Visit(group, Box::new(move |m, io| m.suspend(io, is_on))));
+            }
         }
+        held.into_iter().for_each(|mail| self.take_in(mail));
     }
 
     #[cold]
@@ -319,13 +318,6 @@ impl Shard {
     pub fn input(&self, input: Input<AccountState>) {
         // One that comes when JetStream is off goes nowhere.
         if matches!(input, Input::Add(_)) && self.server.jetstream.look().is_none() {
-            return;
-        }
-        if let Input::Interest(group, _) = input
-            && self.streams.held.borrow().is_some()
-            && self.account_if_alone(group).is_some()
-        {
-            self.streams.untold.borrow_mut().insert(group);
             return;
         }
         self.step(|engine, io| engine.input(io, input));

@@ -280,7 +280,9 @@ async fn holds_back(server: &Server, why: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_server_left_serves_and_one_that_starts_alone_waits() {
     let Site { mut cluster, user, .. } = with_own().await;
-    let config = json!({ "durable_name": "P", "deliver_subject": "pushed" });
+    // Its timer must not start it either.
+    let config =
+        json!({ "durable_name": "P", "deliver_subject": "pushed", "idle_heartbeat": 100_000_000 });
     api(&user, "CONSUMER.CREATE.OWN.P", json!({ "stream_name": "OWN", "config": config })).await;
     cluster.servers[..2].iter_mut().for_each(|s| s.kill().unwrap());
     let [first, _, third] = &mut cluster.servers[..] else { unreachable!() };
@@ -297,7 +299,7 @@ async fn the_last_server_left_serves_and_one_that_starts_alone_waits() {
     user.publish("pushed", "nothing before".into()).await.unwrap();
     assert_eq!(next(&mut pushed).await.payload, "nothing before");
     first.launch().unwrap();
-    assert_eq!(next(&mut pushed).await.subject.as_str(), "OWN.x");
+    while next(&mut pushed).await.subject.as_str() != "OWN.x" {}
     assert_eq!(store(&user, "OWN.x", "3").await, 3);
     // The clone of a machine.
     let mut args = third.args().to_vec();

@@ -47,6 +47,7 @@ mod reload;
 mod reload_live;
 mod responder;
 mod rights;
+mod runs;
 mod samples;
 mod secrets;
 mod secure;

@@ -21,9 +21,8 @@ use std::io;
 use std::sync::Arc;
 
 /// Parts that are under way at the same time.
-const WINDOW: usize = 8;
-/// Bytes of a part. Each is synced by itself: a sync of the log that comes behind that of a whole
-/// block waits 30 ms.
+const WINDOW: usize = 16;
+/// Bytes of a part.
 const PIECE: u64 = 256 << 10;
 /// Most bytes of a file that is collected in memory: what a block can have.
 const MAX_BARE: u64 = 1 << 32;
@@ -45,6 +44,9 @@ pub struct Fetch {
     whole: Whole,
     /// The files are not written as they come.
     is_bare: bool,
+    /// Each part is synced by itself: a sync of the log behind that of a whole block waits 30 ms.
+    /// Only at the first attempt; later ones have to outrun the publishers.
+    is_gentle: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +101,8 @@ impl Fetch {
     /// Fetches the view `id` into the directory `dir`, where an earlier attempt left `whole`.
     pub fn new(dir: String, id: ViewId, whole: Whole) -> Self {
         let (files, current, asked) = <_>::default();
-        Self { id, dir, stage: Stage::List(false), files, current, asked, whole, is_bare: false }
+        let (stage, is_gentle) = (Stage::List(false), whole.is_empty());
+        Self { id, dir, stage, files, current, asked, whole, is_bare: false, is_gentle }
     }
 
     /// Appends the next question, if there is one now.
@@ -216,8 +219,10 @@ impl Fetch {
             current.bare[from..end].copy_from_slice(bytes);
             return self.go_on(disk);
         }
-        let written =
-            current.file.write_all_at(bytes, piece.from).and_then(|()| current.file.sync());
+        let written = current
+            .file
+            .write_all_at(bytes, piece.from)
+            .and_then(|()| if self.is_gentle { current.file.sync() } else { Ok(()) });
         written.map_err(|e| writing(&current.path, &e))?;
         self.go_on(disk)
     }

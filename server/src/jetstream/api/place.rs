@@ -158,7 +158,10 @@ impl Request {
                 Some(_) if !assets.find(&self.account.name, e.stream()).is_some_and(is_own) => {
                     break;
                 }
-                Some(why) if begun.elapsed() >= PATIENCE => {
+                Some(why)
+                    if begun.elapsed() >= PATIENCE
+                        || begun.elapsed() >= NO_QUORUM && fleet::present(&self.js).len() <= 1 =>
+                {
                     let description = format!("{}: {why}", error.description).into();
                     return Err(ApiError { description, ..error });
                 }

@@ -483,6 +483,14 @@ impl Consumer {
         }
     }
 
+    /// It is not inactive before a whole `inactive_threshold` has passed from now.
+    pub fn excuse_inactivity(&mut self, cx: &mut Cx<'_>) -> Wake {
+        if let Some(l) = &mut self.leader {
+            l.idle_floor = l.idle_floor.max(cx.now.saturating_add(self.rules.inactive_threshold));
+        }
+        self.on_interest(cx)
+    }
+
     /// CONSUMER.UNPIN: takes the pin from its holder.
     pub fn unpin(&mut self, cx: &mut Cx<'_>, group: &str) -> Result<Wake, UnpinError> {
         match &mut self.leader {

@@ -39,7 +39,7 @@ impl PubAcks {
         };
         let (to, others) = self.replies.split_at(len);
         cx.reply(others.len() / len.max(1), |replies| replies.write(to, |_| {}, payload));
-        self.replies.advance(len);
+        forget(&mut self.replies, len);
     }
 }
 
@@ -48,4 +48,14 @@ pub fn refusal(rules: &Rules, error: &ApiError) -> Bytes {
     let mut out = BytesMut::new();
     api::pub_ack_error(&mut out, &rules.config.name, &rules.domain, error);
     out.freeze()
+}
+
+/// Drops `len` bytes from the front of `queue`. One that is empty then keeps little memory.
+#[inline]
+pub fn forget(queue: &mut BytesMut, len: usize) {
+    const MUCH: usize = 32 << 10;
+    queue.advance(len);
+    if queue.is_empty() && queue.try_reclaim(MUCH) {
+        *queue = BytesMut::new();
+    }
 }

@@ -13,8 +13,8 @@ use gust_wire::run::SMALL;
 
 /// Most subjects a multi request may match.
 const MAX_SUBJECTS: usize = 1024;
-/// Answers that room is made for with the first get of a run.
-const FEW: usize = 7;
+/// Answers that room is made for in a run of gets.
+const FEW: usize = 31;
 
 const NOT_FOUND: &[u8] = b"NATS/1.0 404 Message Not Found\r\n\r\n";
 const NO_RESULTS: &[u8] = b"NATS/1.0 404 No Results\r\n\r\n";

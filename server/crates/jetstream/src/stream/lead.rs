@@ -4,7 +4,7 @@
 //! Nothing here is replicated. Stepping down drops it all; clients whose answer
 //! was dropped do not know whether their message was stored and retry.
 
-use super::answer::PubAcks;
+use super::answer::{PubAcks, forget};
 use super::atomic::Batches;
 use super::counter::Counter;
 use super::dedupe::IdHash;
@@ -17,7 +17,7 @@ use super::settle::Settling;
 use super::{Completion, Inbound, Token};
 use crate::effect::Effect;
 use crate::error::ApiError;
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use gust_subject::matches;
 use hashbrown::HashMap;
 use std::collections::VecDeque;
@@ -29,8 +29,7 @@ pub const ENTRY_BYTES: usize = 1 << 20;
 /// with 10167 (`max_buffered_size` of nats-server).
 pub const DEFERRED_BYTES: usize = 128 << 20;
 
-/// What a message in flight takes besides its bytes in the entry: subject, reply and
-/// their places here.
+/// What a message in flight takes besides its bytes: its places here, and its answer.
 const IN_FLIGHT: usize = 256;
 
 /// An answer held back until the frame it speaks of is applied.
@@ -303,7 +302,7 @@ impl Leading {
                     e.remove();
                 }
             }
-            self.names.advance(m.subject);
+            forget(&mut self.names, m.subject);
         }
         if self.msgs.is_empty() {
             // Nobody may ask for a long time; it is filled again on demand.
@@ -544,7 +543,8 @@ impl Leading {
     pub fn waiting_bytes(&self) -> usize {
         let batches: usize = self.batches.values().map(|b| b.bytes).sum();
         let waiting = self.buf.len() + self.unapplied + self.deferred_bytes + batches;
-        waiting + self.held_bytes + self.msgs.len() * IN_FLIGHT
+        let names = self.names.len() + self.pub_acks.replies.len();
+        waiting + names + self.held_bytes + self.msgs.len() * IN_FLIGHT
     }
 
     /// Where publishers wait for an ack.

@@ -177,10 +177,15 @@ impl Cx<'_> {
         if let Some(Effect::Replies(replies)) = self.fx.last_mut()
             && replies.size() < FULL
         {
+            // Only now: there may be other effects between all of them.
+            if replies.count() == 1 {
+                let count = more.min(FULL / USUAL) + 1;
+                replies.reserve(count, count * USUAL);
+            }
             return write(replies);
         }
-        let (mut replies, count) = (Packed::default(), more.min(FULL / USUAL) + 1);
-        replies.reserve(count, count * USUAL);
+        let mut replies = Packed::default();
+        replies.reserve(1, USUAL);
         write(&mut replies);
         self.fx.push(Effect::Replies(replies));
     }

@@ -22,6 +22,15 @@ const AGE_PAUSE: Nanos = 250 * MILLISECOND;
 const BATCH: usize = 1024;
 
 impl Stream {
+    /// Clients could not reach its consumers until now.
+    pub fn excuse_inactivity(&mut self, cx: &mut Cx<'_>) {
+        let names: Vec<String> = self.consumers.iter().map(|c| c.name().to_owned()).collect();
+        for name in names {
+            self.consumers
+                .call(&name, &*self.store, &self.facts, cx, |c, cx| (c.excuse_inactivity(cx), ()));
+        }
+    }
+
     /// When [`Stream::on_timer`] has something to do; `None` on followers.
     pub fn next_deadline(&self) -> Option<Nanos> {
         let lead = self.lead.as_ref()?;

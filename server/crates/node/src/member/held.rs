@@ -116,6 +116,19 @@ impl<A: Account> Member<A> {
         self.hold.held.as_ref().map(|h| h.why.as_str()).or_else(|| self.stream.poisoned())
     }
 
+    /// While clients are kept from it, it delivers nothing and no timer runs. Afterwards consumers
+    /// have their whole `inactive_threshold` again.
+    pub fn suspend(&mut self, io: &mut Io<'_, A>, is_on: bool) {
+        if std::mem::replace(&mut self.is_suspended, is_on) && !is_on {
+            self.guarded(io, |m, io| m.with_cx(io, |stream, cx| stream.excuse_inactivity(cx)));
+        }
+    }
+
+    /// When the stream's timer is due.
+    pub(super) fn deadline(&self) -> Option<i64> {
+        self.stream.next_deadline().filter(|_| !self.is_suspended)
+    }
+
     /// The error for what cannot be done meanwhile.
     pub fn check_moving(&self) -> Result<(), ApiError> {
         self.standstill().map_or(Ok(()), |why| Err(error::stream_store_failed(why)))

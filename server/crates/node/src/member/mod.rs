@@ -83,6 +83,9 @@ pub struct Member<A> {
     /// Its code panicked: it must not be called again.
     fallen: bool,
     hold: held::Hold,
+    /// See [`Member::suspend`].
+    is_suspended: bool,
+    pace: pace::Pace,
     errand: Option<Errand<A>>,
     /// It has no files yet.
     sleep: Option<sleep::Sleep>,
@@ -120,6 +123,8 @@ impl<A: Account> Member<A> {
             recovered: false,
             fallen: false,
             hold: held::Hold::default(),
+            is_suspended: false,
+            pace: pace::Pace::default(),
             errand: None,
             sleep: None,
             backlog: VecDeque::new(),
@@ -322,14 +327,15 @@ impl<A: Account> Member<A> {
         if at >= self.timer {
             self.timer = i64::MAX;
         }
-        if self.stream.next_deadline().is_some_and(|d| d <= io.around.now()) {
+        if self.deadline().is_some_and(|d| d <= io.around.now()) {
             self.with_cx(io, |stream, cx| stream.on_timer(cx));
         }
     }
 
     /// The time to arm a timer for, if the one armed is later or there is none.
     pub(crate) fn rearm(&mut self) -> Option<i64> {
-        let at = [self.stream.next_deadline(), self.wakes_at(), self.reads_due(), self.pace_due()];
+        let paced = self.pace.due().filter(|_| self.leading);
+        let at = [self.deadline(), self.wakes_at(), self.reads_due(), paced];
         let at = at.into_iter().flatten().min()?;
         if at < self.timer {
             self.timer = at;
@@ -344,10 +350,12 @@ impl<A: Account> Member<A> {
         // Before deliveries: a consumer's first message follows its creator's answer.
         self.finish_calls(io);
         if self.leading {
-            more = self.with_cx(io, Stream::turn);
+            more = !self.is_suspended && self.with_cx(io, Stream::turn);
             self.join_others();
-            while !self.is_to_join()
-                && let Some(entry) = self.refused.pop_front().or_else(|| self.next_entry(io))
+            let grows = self.lets_entry_grow(io);
+            while !grows
+                && !self.is_to_join()
+                && let Some(entry) = self.refused.pop_front().or_else(|| self.stream.take_entry())
             {
                 if self.sleep.is_some() {
                     self.refused.push_front(entry);

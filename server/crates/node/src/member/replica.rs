@@ -78,8 +78,6 @@ pub(super) struct Peers {
     pub servers: Arc<Servers>,
     /// Whether it is ticked.
     pub dormancy: Dormancy,
-    /// What it holds back as leader.
-    pub pace: super::pace::Pace,
     /// Another replica is to lead.
     pub hand_over: Option<HandOver>,
     /// It is bound to direct gets of its stream, and of the one it mirrors.

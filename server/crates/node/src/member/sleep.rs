@@ -61,7 +61,9 @@ impl<A: Account> Member<A> {
 
     /// Whether the log was given what the stream took in, as far as that waited for files.
     pub(crate) fn has_handed_on(&self) -> bool {
-        self.refused.is_empty() && (self.sleep.is_none() || self.stream.is_settled())
+        self.refused.is_empty()
+            && self.stream.unlogged() == 0
+            && (self.sleep.is_none() || self.stream.is_settled())
     }
 
     /// Whether it can be [`Unused`] again: nothing was written, and nobody waits.
