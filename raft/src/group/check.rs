@@ -19,6 +19,7 @@ impl Group {
             MessageType::MsgHeartbeatResponse if message.term == self.term() => {
                 self.answered(message.from);
             }
+            MessageType::MsgAppend => self.leader_dropped = message.reject_hint,
             _ => {}
         }
         let done = self.node.step(message);

@@ -340,3 +340,34 @@ fn messages_that_would_make_raft_panic_are_refused() {
     (answer.index, answer.reject) = (1, true);
     assert_eq!(lead.step(answer), Err(StepError::Dropped));
 }
+
+#[test]
+fn followers_drop_what_the_leader_has_dropped() {
+    let mut c = Cluster::new(3);
+    (0..20).for_each(|_| c.propose(1, b"a"));
+    assert!(c.group(2).memory() <= 2, "{}", c.group(2).memory());
+}
+
+#[test]
+fn what_was_written_during_a_copy_is_kept_until_the_member_has_it() {
+    let mut c = Cluster::new(3);
+    let write_much = |c: &mut Cluster| {
+        c.down.insert(3);
+        for _ in 0..6 {
+            c.group(1).propose(Bytes::from(vec![0; 1 << 20])).unwrap();
+            c.settle();
+        }
+        c.down.clear();
+    };
+    c.lazy = true;
+    write_much(&mut c);
+    c.tick(4);
+    write_much(&mut c);
+    assert!(c.fetch());
+    write_much(&mut c);
+    c.tick(8);
+    assert_eq!(c.data(3).len(), 18, "it needs no second copy");
+    c.propose(1, b"a");
+    write_much(&mut c);
+    assert!(c.group(1).memory() <= MAX_TAIL, "from then on it is like any other");
+}

@@ -103,6 +103,8 @@ pub struct Group {
     led: (u64, u64),
     /// Members that were offered the state at this index, until they have caught up from there.
     catching_up: Vec<(u64, u64)>,
+    /// Up to here the leader has dropped its log, so no member counts on these entries.
+    leader_dropped: u64,
     offered: Option<Box<Offer>>,
     reads: Vec<Read>,
 }
@@ -183,6 +185,7 @@ impl Group {
             seal: (0, 0, 0),
             led: (0, 0),
             catching_up: Vec::new(),
+            leader_dropped: 0,
             offered: None,
             reads: Vec::new(),
         };

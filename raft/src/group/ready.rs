@@ -111,7 +111,7 @@ impl Group {
     /// Forgets what all members have, and what is too much.
     pub(super) fn forget(&mut self) {
         let applied = self.applied_index();
-        let mut everywhere = if self.is_leader() { applied } else { 0 };
+        let mut everywhere = applied;
         let mut copied = None;
         let (before, log) = (std::mem::take(&mut self.catching_up), self.node.store());
         for (&id, p) in self.node.raft.prs().iter().filter(|(id, _)| **id != self.node.raft.id) {
@@ -127,6 +127,9 @@ impl Group {
                 copied = Some(copied.map_or(has, |c: u64| c.min(has)));
             }
             everywhere = everywhere.min(has);
+        }
+        if !self.is_leader() {
+            everywhere = self.leader_dropped.min(applied);
         }
         // Who is new does not know the first members, and changes of them would say
         // nothing to it. Without the first entries it gets an offer, which has them all.
@@ -190,7 +193,11 @@ impl Group {
     }
 
     /// Queues a message, in place of the last one to that peer if it says all that one does.
-    fn post(&mut self, message: Message) {
+    fn post(&mut self, mut message: Message) {
+        if message.msg_type() == MessageType::MsgAppend {
+            // raft has no use for this field here. Else each follower would keep a full tail.
+            message.reject_hint = self.node.store().dropped();
+        }
         match self.messages.iter_mut().rfind(|m| m.to == message.to) {
             Some(last) if supersedes(&message, last) => *last = message,
             _ => self.messages.push(message),

@@ -2,8 +2,7 @@
 
 use super::bindings::Bindings;
 use super::cluster::{self, Cluster};
-use super::effects::{go_together, send_one, send_replies, send_run};
-use super::{JetStream, copy, elections, origin, recovery};
+use super::{JetStream, copy, elections, recovery};
 use crate::account::AccountState;
 use crate::clock;
 use crate::deliver::Message;
@@ -14,12 +13,12 @@ use crate::shard::mailbox::Mail;
 use crate::subscription::Target;
 use gust_cluster::forward::GATES;
 use gust_jetstream::config::taker::Taker;
-use gust_jetstream::effect::{Effect, Interest};
+use gust_jetstream::effect::Interest;
 use gust_jetstream::registry::{AssetChange, count_of, server_of};
 use gust_jetstream::stream::Facts;
 use gust_node::assets::META_GROUP;
 use gust_node::engine::{Engine, Input, Next};
-use gust_node::io::{Account, Around, Effects, Output, Outputs, Submission, Tier, Told};
+use gust_node::io::{Account, Around, Output, Outputs, Submission, Tier, Told};
 use gust_node::store::remove_deleted;
 use gust_node::{Parcel, Room, StreamCall, StreamMail, Unused};
 use gust_raft::Ticket;
@@ -42,8 +41,8 @@ const HELD: usize = 32 << 20;
 #[derive(Default)]
 pub struct Streams {
     engine: RefCell<Engine<AccountState>>,
-    outputs: RefCell<Outputs<AccountState>>,
-    bindings: RefCell<Bindings>,
+    pub(super) outputs: RefCell<Outputs<AccountState>>,
+    pub(super) bindings: RefCell<Bindings>,
     /// The engine was stepped since its last turn.
     has_input: Cell<bool>,
     /// The facts for file streams and for memory streams, looked up once for a run of messages.
@@ -521,33 +520,6 @@ impl Shard {
         self.with_jetstream(|js| {
             js.cluster.as_ref().map(f);
         });
-    }
-
-    fn execute_effects(&self, effects: Effects<AccountState>) {
-        let Effects { account, group, mut list } = effects;
-        for run in list.chunk_by(go_together) {
-            match &run[0] {
-                Effect::Publish(o) if run.len() > 1 => send_run(self, &account, &o.to, run),
-                Effect::Publish(o) => send_one(self, &account, o, false),
-                Effect::Request(o) => send_one(self, &account, o, true),
-                Effect::Replies(replies) => send_replies(self, &account, replies),
-                Effect::Advise { subject, payload } => {
-                    let m = Message::new(subject, b"", b"", payload);
-                    self.publish(&account, subject, &m, b"");
-                }
-                Effect::Subscribe { id, subject } => {
-                    self.streams.bindings.borrow_mut().listen(self, &account, group, *id, subject);
-                }
-                Effect::Unsubscribe { id } => {
-                    self.streams.bindings.borrow_mut().unlisten(self, &account, group, *id);
-                }
-                Effect::Origin { name, error } => origin::tell(self, group, name, error.clone()),
-                // The stream has told it.
-                Effect::Traced { .. } => {}
-            }
-        }
-        list.clear();
-        self.streams.outputs.borrow_mut().reuse(list);
     }
 }
 

@@ -68,10 +68,14 @@ fn a_seed_runs_twice_alike() {
 /// Seeds that have to be enough to notice a mistake.
 const ENOUGH: u64 = 60;
 
-/// Whether some seed catches a mistake of the node. For the rarest one there are more, and
+/// Whether some seed catches a mistake of the node. For the rarest ones there are more, and
 /// they start shortly before one that is known to, to save time.
 fn is_noticed(mistake: Mistake) -> bool {
-    let (first, n) = if mistake == Mistake::SyncAgain { (100, 1000) } else { (0, ENOUGH) };
+    let (first, n) = match mistake {
+        Mistake::SyncAgain => (100, 1000),
+        Mistake::FloorAtNewest => (60, 1000),
+        _ => (0, ENOUGH),
+    };
     (first..first + n).any(|seed| {
         let options = Options { mistake: Some(mistake), ..Options::default() };
         let caught = run(seed, options);

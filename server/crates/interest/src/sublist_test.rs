@@ -262,7 +262,7 @@ proptest::proptest! {
         ),
     ) {
         let (list, mut last) = (crate::SharedSublist::new(1), crate::LastMatch::default());
-        let mut fresh = crate::MatchResult::default();
+        let mut fresh = MatchResult::default();
         for (id, (filter, subjects)) in (0..).zip(steps) {
             list.insert(filter.as_bytes(), b"", id, id);
             for subject in subjects {

@@ -169,7 +169,8 @@ fn keep(disk: &Arc<dyn Disk>, excerpt: &Excerpt) -> Result<(), String> {
 /// What the lane knows of it.
 #[derive(Debug, Default)]
 pub(crate) struct Kept {
-    parts: BTreeSet<Part>,
+    /// Each with an lsn behind its last record. A stream that falls idle gets no further.
+    parts: BTreeMap<Part, Lsn>,
     /// Not needed any more, and still there.
     obsolete: Vec<Part>,
     /// A [`Relief`] is out.
@@ -179,14 +180,17 @@ pub(crate) struct Kept {
 impl Kept {
     /// What is there.
     pub(crate) fn find(disk: &dyn Disk) -> Self {
-        Self { parts: parts(disk), ..Self::default() }
+        Self {
+            parts: parts(disk).into_iter().map(|part| (part, part.end)).collect(),
+            ..Self::default()
+        }
     }
 
     /// Nothing of `group` below `lsn` is needed any more.
     pub(crate) fn let_go(&mut self, group: u64, lsn: Lsn) {
         if !self.parts.is_empty() {
-            let gone = |part: &Part| part.group == group && part.end <= lsn;
-            self.obsolete.extend(self.parts.extract_if(.., gone));
+            let gone = |part: &Part, behind: &mut Lsn| part.group == group && *behind <= lsn;
+            self.obsolete.extend(self.parts.extract_if(.., gone).map(|(part, _)| part));
         }
     }
 
@@ -205,7 +209,12 @@ impl Kept {
                 }
                 let end = excerpt.end();
                 // Known from now on: they may be let go of while they are copied.
-                self.parts.extend(excerpt.groups().map(|group| Part { end, group }));
+                let last = wal.pinning(AT_ONCE);
+                let behind = |group| {
+                    last.iter().find(|(g, _)| *g == group).map_or(end, |(_, lsn)| end.min(lsn + 1))
+                };
+                self.parts
+                    .extend(excerpt.groups().map(|group| (Part { end, group }, behind(group))));
                 Task::Keep(excerpt)
             }
             None => return None,

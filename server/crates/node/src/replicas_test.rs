@@ -338,6 +338,7 @@ fn nobody_is_given_up_for_drift_that_no_quorum_can_judge() {
     let mut three = Three::new();
     three.publish(1, "a");
     three.publish(1, "b");
+    three.tick(1);
     for id in [1, 2] {
         three.visit(id, move |member| drop(member.stream.store_mut().remove(id, false)));
     }
@@ -423,4 +424,30 @@ fn who_cannot_use_its_copies_fetches_them_ever_more_rarely() {
     }
     let waits: Vec<_> = seconds.windows(2).map(|pair| pair[1] - pair[0] - 1).collect();
     assert_eq!(waits, [10, 20, 40, 80, 160, 320, 600, 600]);
+}
+
+#[test]
+fn a_commit_rides_with_the_next_entry_or_is_told_soon() {
+    let mut three = Three::new();
+    three.said = 0;
+    three.publish(1, "a");
+    three.publish(1, "b");
+    assert_eq!(three.said, 8, "for each an append to both, and their answers");
+    assert_eq!(three.member(2).stream.state().msgs, 1);
+    three.clock.0 = three.engines[0].next_deadline();
+    three.visit(1, |_| {});
+    assert_eq!(three.member(2).stream.state().msgs, 2);
+}
+
+#[test]
+fn an_entry_grows_behind_one_without_a_quorum_but_not_for_ever() {
+    let mut three = Three::new();
+    three.loses = |_| true;
+    let before = three.member(1).group.last_index();
+    (0..5).for_each(|_| three.call(1, StreamCall::Publish, "a"));
+    assert_eq!(three.member(1).group.last_index(), before + 1);
+    three.clock.0 = three.engines[0].next_deadline();
+    three.visit(1, |_| {});
+    assert_eq!(three.member(1).group.last_index(), before + 2);
+    assert_eq!(three.member(1).stream.unlogged(), 0);
 }

@@ -3,7 +3,6 @@
 
 use super::Member;
 use crate::io::{Account, Io};
-use bytes::Bytes;
 use gust_jetstream::effect::Nanos;
 
 /// While an entry waits for its commit the next one grows, up to so many bytes,
