@@ -24,13 +24,13 @@ struct HotPath {
 }
 
 const PATHS: &[HotPath] = &[
-    HotPath { name: "publish to nobody", budget: 970, run: |c| fan(c, 0, "", 0) },
-    HotPath { name: "one subscriber", budget: 1_750, run: |c| fan(c, 1, "", 1) },
+    HotPath { name: "publish to nobody", budget: 380, run: |c| fan(c, 0, "", 0) },
+    HotPath { name: "one subscriber", budget: 770, run: |c| fan(c, 1, "", 1) },
     HotPath { name: "ten subscribers", budget: 8_200, run: |c| fan(c, 10, "", 10) },
-    HotPath { name: "queue group of five", budget: 1_850, run: |c| fan(c, 5, "q", 1) },
-    HotPath { name: "store", budget: 13_600, run: store },
-    HotPath { name: "store, fetch and ack", budget: 28_800, run: store_and_fetch },
-    HotPath { name: "direct get", budget: 23_300, run: direct_get },
+    HotPath { name: "queue group of five", budget: 810, run: |c| fan(c, 5, "q", 1) },
+    HotPath { name: "store", budget: 5_770, run: store },
+    HotPath { name: "store, fetch and ack", budget: 15_910, run: store_and_fetch },
+    HotPath { name: "direct get", budget: 8_010, run: direct_get },
 ];
 
 /// Prints what each path takes; fails if one is over its budget.

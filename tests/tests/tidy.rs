@@ -363,7 +363,7 @@ fn public_functions_have_callers() {
 
 /// Modules of the server that import each other in a circle. The number only
 /// falls: whoever lowers it lowers this.
-const MAX_RING: usize = 29;
+const MAX_RING: usize = 28;
 
 #[test]
 fn the_ring_of_modules_shrinks() {
