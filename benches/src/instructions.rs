@@ -30,7 +30,8 @@ const PATHS: &[HotPath] = &[
     HotPath { name: "queue group of five", budget: 810, run: |c| fan(c, 5, "q", 1) },
     HotPath { name: "store", budget: 5_770, run: store },
     HotPath { name: "store, fetch and ack", budget: 15_910, run: store_and_fetch },
-    HotPath { name: "direct get", budget: 8_010, run: direct_get },
+    // 6,700 in runs. On a slow machine a stream's share of a turn ends early, and gets go one by one.
+    HotPath { name: "direct get", budget: 17_000, run: direct_get },
 ];
 
 /// Prints what each path takes; fails if one is over its budget.

@@ -1,6 +1,6 @@
 //! The thread of the log lane: steps [`gust_node::Lane`] with what the shards submit.
 //!
-//! What was submitted while a sync ran goes into the next block, see [`WHOLE`]. Nothing
+//! Everything that was submitted while a sync ran goes into the next block. Nothing
 //! else in the process waits for a sync.
 //!
 //! A full disk is a state of the lane, in which [`LaneState::is_full`] makes publishes
@@ -12,7 +12,6 @@ use gust_node::Relief;
 use gust_node::assets::META_GROUP;
 use gust_node::store::has_handles;
 use gust_storage::wal::{Lsn, SpareJob, Wal, WalError, WalRecord};
-use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -25,9 +24,6 @@ const IDLE_MARK: Duration = Duration::from_millis(20);
 const QUIET: Duration = Duration::from_secs(4);
 /// Two checkpoints of every stream let go of the log, then its files go.
 const STEPS: u32 = 3;
-/// Bytes that always share a sync. Of more the lane takes half: else the disk would have nothing to do
-/// while the shards apply all that was in flight.
-const WHOLE: usize = 256 << 10;
 /// How often a full disk is asked for room.
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
@@ -45,13 +41,6 @@ enum Work {
     Short(bool),
     GiveWay,
     Stop,
-}
-
-impl Work {
-    fn bytes(&self) -> usize {
-        let Work::Write { records, .. } = self else { return 0 };
-        records.iter().map(WalRecord::encoded_len).sum()
-    }
 }
 
 /// What others may know about the lane.
@@ -214,25 +203,17 @@ struct Wanted {
 impl Runner {
     fn run(mut self) {
         self.look_for_room();
-        let mut waiting = VecDeque::new();
         loop {
-            if waiting.is_empty() {
-                match self.rx.recv_timeout(IDLE_MARK) {
-                    Ok(work) => waiting.push_back(work),
-                    Err(RecvTimeoutError::Timeout) => {
-                        self.idle();
-                        continue;
-                    }
-                    Err(RecvTimeoutError::Disconnected) => return,
+            let mut wanted = Wanted::default();
+            match self.rx.recv_timeout(IDLE_MARK) {
+                Ok(work) => self.take(work, &mut wanted),
+                Err(RecvTimeoutError::Timeout) => {
+                    self.idle();
+                    continue;
                 }
+                Err(RecvTimeoutError::Disconnected) => return,
             }
-            waiting.extend(self.rx.try_iter());
-            let most = (waiting.iter().map(Work::bytes).sum::<usize>() / 2).max(WHOLE);
-            let (mut wanted, mut taken) = (Wanted::default(), 0);
-            while taken < most
-                && let Some(work) = waiting.pop_front()
-            {
-                taken += work.bytes();
+            while let Ok(work) = self.rx.try_recv() {
                 self.take(work, &mut wanted);
             }
             self.step();
