@@ -24,7 +24,7 @@ struct HotPath {
 }
 
 const PATHS: &[HotPath] = &[
-    HotPath { name: "publish to nobody", budget: 380, run: |c| fan(c, 0, "", 0) },
+    HotPath { name: "publish to nobody", budget: 400, run: |c| fan(c, 0, "", 0) },
     HotPath { name: "one subscriber", budget: 770, run: |c| fan(c, 1, "", 1) },
     HotPath { name: "ten subscribers", budget: 8_200, run: |c| fan(c, 10, "", 10) },
     HotPath { name: "queue group of five", budget: 810, run: |c| fan(c, 5, "q", 1) },

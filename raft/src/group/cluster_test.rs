@@ -370,4 +370,10 @@ fn what_was_written_during_a_copy_is_kept_until_the_member_has_it() {
     c.propose(1, b"a");
     write_much(&mut c);
     assert!(c.group(1).memory() <= MAX_TAIL, "from then on it is like any other");
+    c.tick(4);
+    assert!(c.fetch());
+    write_much(&mut c);
+    assert!(c.group(1).memory() > MAX_TAIL);
+    c.group(1).report_gone(3);
+    assert!(c.group(1).memory() <= MAX_TAIL, "and so is one that dies before");
 }

@@ -290,6 +290,14 @@ impl Group {
         }
     }
 
+    /// The server of `member` is gone: no more is kept for it than for any other.
+    pub fn report_gone(&mut self, member: u64) {
+        if self.catching_up.iter().any(|(id, _)| *id == member) {
+            self.catching_up.retain(|(id, _)| *id != member);
+            self.forget();
+        }
+    }
+
     /// Messages to `member` were dropped: what they held is sent again.
     pub fn report_unreachable(&mut self, member: u64) {
         self.node.report_unreachable(member);

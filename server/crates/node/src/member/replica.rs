@@ -371,6 +371,7 @@ impl<A: Account> Member<A> {
             return;
         }
         self.not_reached(replica);
+        self.group.report_gone(replica);
         self.hasten_fence();
         if self.group.leader() == Some(replica)
             && let Some(peers) = &mut self.peers
