@@ -518,7 +518,11 @@ impl Recovering {
             }
             AssetChange::Founded { group } => {
                 self.adopt_logged(*group);
-                self.was_used(*group);
+                // It speaks of those that have the stream by now.
+                let server = self.council.replica.max(FOUNDER);
+                if self.registry.get(*group).is_none_or(|asset| asset.is_on(server)) {
+                    self.was_used(*group);
+                }
             }
             AssetChange::Joined(_)
             | AssetChange::Cluster(_)
