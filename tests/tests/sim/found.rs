@@ -18,7 +18,7 @@ pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
 fn seeds_that_failed_once() {
     for seed in [
         537, 716, 1409, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348,
-        3350, 3493, 3643, 4648, 4885, 5608, 5687, 5959, 7364, 8629, 9925,
+        3350, 3493, 3643, 4648, 4885, 5608, 5687, 5959, 7364, 7464, 8629, 9925,
     ] {
         let counters = holds(seed, &Plan::draw(seed).actions);
         assert_eq!(counters.get("undetectable losses"), None, "seed {seed}");

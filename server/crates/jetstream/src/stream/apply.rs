@@ -304,7 +304,16 @@ impl Stream {
             while let Some(s) = self.store.subject(subject)?
                 && s.msgs > rules.max_per_subject
             {
-                if self.remove(s.first, false, cx)? && s.msgs - 1 == rules.max_per_subject {
+                if !self.remove(s.first, false, cx)? {
+                    // The index would say the same for ever.
+                    let (name, seq) = (String::from_utf8_lossy(subject), s.first);
+                    let why = format!(
+                        "the index of {name} counts message {seq}, which is gone; a replica is \
+                         made anew, a stream without others needs a restore"
+                    );
+                    return Err(Fault::Log(why));
+                }
+                if s.msgs - 1 == rules.max_per_subject {
                     break;
                 }
             }
