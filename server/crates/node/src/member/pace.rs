@@ -1,5 +1,5 @@
-//! Fewer entries and raft messages for the same publishes: an entry costs three servers about as much as twenty
-//! small messages in it, and so does telling its commit.
+//! Fewer entries and raft messages for the same publishes: each entry, and each commit that is told by
+//! itself, costs a message to every follower and its answer.
 
 use super::Member;
 use crate::io::{Account, Io};
