@@ -6,6 +6,7 @@ use gust_account::jwt::{
 };
 use gust_account::nkey::{KeyKind, KeyPair};
 use serde_json::Value;
+use std::sync::LazyLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Seconds since the epoch.
@@ -35,12 +36,13 @@ pub fn user(name: &str) -> KeyPair {
     key(KeyKind::User, name)
 }
 
-/// Claims with this `nats` part.
+/// Claims with this `nats` part. The same ones give the same token, whenever they are made.
 pub fn claims<T: ClaimKind>(subject: &KeyPair, name: &str, nats: Value) -> Claims<T> {
+    static ISSUED: LazyLock<i64> = LazyLock::new(|| now() - 10);
     Claims {
         subject: subject.public().to_owned(),
         name: name.to_owned(),
-        issued_at: now() - 10,
+        issued_at: *ISSUED,
         nats: serde_json::from_value(nats).unwrap(),
         ..Claims::default()
     }

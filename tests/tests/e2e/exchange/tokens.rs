@@ -127,7 +127,7 @@ async fn only_the_right_leave_opens_private_exports() {
         ("swapped", swapped(), NoLogin),
         ("revoked", leaves("A", "revoked", |_| {}), Public),
     ];
-    let revocations = json!({ of(&account("revoked")): now(), of(&account("kept")): now() - 1000 });
+    let revocations = json!({ of(&account("revoked")): now(), of(&account("kept")): 1000 });
     let mut accounts = vec![("A", exporter(&revocations))];
     for (name, leaves, _) in &cases {
         accounts.push((name, importer("A", leaves)));
