@@ -109,8 +109,8 @@ spec:
         lifecycle:
           preStop: { exec: { command: ["nats-server", "-sl=ldm=/var/run/nats/nats.pid"] } }
         startupProbe:
-          # Until all streams are recovered.
-          httpGet: { path: /healthz, port: monitoring }
+          # Until all streams are recovered and have caught up.
+          httpGet: { path: "/healthz?js-started-only=true", port: monitoring }
           periodSeconds: 5
           failureThreshold: 180
         readinessProbe:

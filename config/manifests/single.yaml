@@ -69,7 +69,7 @@ spec:
         lifecycle:
           preStop: { exec: { command: ["nats-server", "-sl=ldm=/var/run/nats/nats.pid"] } }
         startupProbe:
-          httpGet: { path: /healthz, port: monitoring }
+          httpGet: { path: "/healthz?js-started-only=true", port: monitoring }
           periodSeconds: 5
           failureThreshold: 180
         readinessProbe:

@@ -95,6 +95,10 @@ REFUSED = {
 }
 
 
+def container_of(objects):
+    return one(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
+
+
 def refuses():
     for text, parts in REFUSED.items():
         try:
@@ -216,6 +220,28 @@ def streams(objects, image, user=None):
             for port in served.values():
                 Raw(port, pod.address).close()
             equal(pod.get("/", 8322)[0], 0, "the console without TLS, from outside of the pod")
+
+
+def starts_when_full(image):
+    """A server that has no room serves reads and purges, so its pod has to become ready."""
+    objects, _ = render("config.jetstream.enabled=true config.jetstream.fileStore.maxSize=1Mi")
+    with Workload(objects, image) as workload:
+        (pod,) = workload.pods
+        client = connect(pod)
+        client.api("STREAM.CREATE.S", {"name": "S"})
+        until(lambda: "error" in client.request("S", "x" * 100_000).json(), "publishes are refused", 60)
+        pod.kill()
+        pod.start().ready()
+        until(lambda: pod.get("/healthz")[0] == 503, "/healthz tells of it", 60)
+        equal(pod.probe("startupProbe"), True, "the startup probe")
+
+
+def probes_agree():
+    """What `starts_when_full` shows of the chart holds for the other ways too."""
+    path = lambda container: container["startupProbe"]["httpGet"]["path"]
+    official = values((CONFIG / "chart" / "official-values.yaml").read_text())["container"]["merge"]
+    for other in (container_of(manifest("single.yaml")), container_of(manifest("cluster.yaml")), official):
+        equal(path(other), path(container_of(render()[0])), "the startup probe")
 
 
 def logins(objects, pod):
@@ -413,6 +439,7 @@ suite.run("chart-refuses", refuses)
 suite.run("chart-keeps-passwords", keeps_passwords)
 suite.run("versions", versions_agree)
 suite.run("manifests", lambda: [validate(manifest(name)) for name in ("single.yaml", "cluster.yaml")])
+suite.run("probes", probes_agree)
 suite.run("unit", unit)
 suite.run("alerts", alerts)
 files = os.environ["IMAGE_FILES"]
@@ -423,6 +450,7 @@ suite.run("image", image_as_documented, files)
 suite.run("image-no-volume", no_volume)
 suite.run("chart-cluster", cluster, render(TYPED)[0], files)
 suite.run("chart-streams", streams, render(STREAMS)[0], files, "shop")
+suite.run("chart-full", starts_when_full, files)
 suite.run("chart-tls", secured, files)
 suite.run("manifest-single", streams, manifest("single.yaml"), files)
 suite.run("manifest-cluster", cluster, manifest("cluster.yaml"), files)

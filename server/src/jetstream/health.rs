@@ -8,6 +8,9 @@ use crate::server::Server;
 use gust_node::store::has_handles;
 use std::sync::Arc;
 
+/// What is said of a replica that lacks what the others have.
+const BEHIND: &str = "is not current: stream catching up";
+
 /// Why publishes are refused, if the disk is the reason.
 pub(super) fn no_room(js: &JetStream) -> Option<Reason> {
     if let Err(why) = has_handles(&*js.stores.disk) {
@@ -37,6 +40,34 @@ pub fn sync_failed(js: &JetStream) -> Option<Reason> {
     let text = "JetStream: write error: the log could not be synced, restart the server";
     let failed = js.lane.state.is_fenced() && js.health.of(Cause::StoreGone).is_empty();
     failed.then(|| Reason::server(Kind::JetStream, text))
+}
+
+/// What a server that has recovered its store still waits for: a leader of the registry, and
+/// replicas that catch up. Lack of room and damage are not among it: no restart mends them.
+pub async fn starting(server: &Arc<Server>, js: &JetStream) -> Vec<Reason> {
+    let mut out = js.health.of(Cause::Apart);
+    // On a full disk a replica may never catch up.
+    if js.limits.is_low() || js.lane.state.is_full() {
+        return out;
+    }
+    for asset in js.assets.all() {
+        let group = asset.group;
+        let is_behind = server
+            .call(shard_of(server, group), move |s| {
+                if s.streams.is_unused(group) {
+                    return None;
+                }
+                s.streams.look(group, |m| m.fault().is_none() && !m.is_current())
+            })
+            .await
+            .flatten();
+        if is_behind == Some(true) {
+            let (account, name) = (&asset.account, &asset.config.name);
+            let text = format!("JetStream stream '{account} > {name}' {BEHIND}");
+            out.push(Reason::stream(account, name, text));
+        }
+    }
+    out
 }
 
 /// Checks every stream, or the ones asked for.
@@ -72,7 +103,7 @@ pub async fn reasons(server: &Arc<Server>, js: &JetStream, o: &Options) -> Vec<R
                     let there = consumer.is_empty() || m.stream.consumer(&consumer).is_some();
                     let unreadable = m.stream.store().unreadable();
                     let fault = m.fault().map(|why| format!("write error: {why}"));
-                    let behind = || "is not current: stream catching up".to_owned();
+                    let behind = || BEHIND.to_owned();
                     (fault.or_else(|| (!m.is_current()).then(behind)), there, unreadable)
                 })
             })

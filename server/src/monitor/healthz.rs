@@ -17,6 +17,8 @@ pub struct Options {
     pub js_server_only: bool,
     /// Whether the registry has a leader, and not the streams.
     pub js_meta_only: bool,
+    /// Only whether the start is over, and not the faults that outlast it.
+    pub js_started_only: bool,
     /// Only this account's streams.
     pub account: String,
     /// Only this stream.
@@ -88,6 +90,7 @@ impl Options {
             js_enabled_only: q.bool("js-enabled-only")? || q.bool("js-enabled")?,
             js_server_only: q.bool("js-server-only")?,
             js_meta_only: q.bool("js-meta-only")?,
+            js_started_only: q.bool("js-started-only")?,
             account: q.get("account").to_owned(),
             stream: q.get("stream").to_owned(),
             consumer: q.get("consumer").to_owned(),
@@ -105,6 +108,7 @@ impl Options {
             js_enabled_only: flag("js-enabled-only") || flag("js-enabled"),
             js_server_only: flag("js-server-only"),
             js_meta_only: flag("js-meta-only"),
+            js_started_only: flag("js-started-only"),
             account: text("account"),
             stream: text("stream"),
             consumer: text("consumer"),
@@ -160,6 +164,10 @@ pub async fn healthz(server: &Arc<Server>, o: &Options) -> Health {
     }
     if o.js_meta_only {
         return Health::of(&js.map_or(Vec::new(), |js| js.health.of(Cause::Apart)), o.details);
+    }
+    if o.js_started_only {
+        let Some(js) = js else { return Health::ok() };
+        return Health::of(&jetstream::health::starting(server, &js).await, o.details);
     }
     let mut reasons = server.health.all();
     if let Some(js) = js {

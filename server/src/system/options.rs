@@ -80,6 +80,7 @@ const HEALTHZ: Table = &[
     ("js-enabled-only", Flag),
     ("js-server-only", Flag),
     ("js-meta-only", Flag),
+    ("js-started-only", Flag),
     ("account", Text),
     ("stream", Text),
     ("consumer", Text),

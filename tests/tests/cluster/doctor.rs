@@ -73,6 +73,7 @@ async fn the_doctor_names_what_is_frozen_down_and_without_quorum() {
             .contains("gust_findings{kind=\"server_down\",severity=\"critical\"} 2")
     );
     assert_eq!(first.get("/healthz?js-meta-only=1").unwrap().0, 503);
+    assert_eq!(first.get("/healthz?js-started-only=1").unwrap().0, 503);
     assert_eq!(first.get("/healthz?js-server-only=1").unwrap().0, 200);
     cluster.servers[1..].iter_mut().for_each(|s| s.launch().unwrap());
     is_well(&cluster.servers[0]);

@@ -174,6 +174,8 @@ async fn judge(server: &mut Server, what: &str) -> bool {
         missing |= check(&c, what, stream, subject, last).await;
     }
     assert!(!missing || is_red(server), "{what}: something is lost and health is green");
+    let (status, why) = get(server, "/healthz?js-started-only=true");
+    assert_eq!(status, 200, "{what}: it serves what is whole, so it has started: {why}");
     accept(server);
     for (stream, subject, last) in STREAMS {
         // Nobody answers for a stream whose files are beyond use.

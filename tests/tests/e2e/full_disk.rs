@@ -32,6 +32,7 @@ async fn works(server: &Server, c: &Client) {
     assert_eq!(status, 503);
     assert!(body.contains("disk full"), "{body}");
     assert_eq!(get(server, "/healthz?js-enabled-only=true").0, 200, "a restart is no remedy");
+    assert_eq!(get(server, "/healthz?js-started-only=true").0, 200, "it has started");
     let mut inbox = c.subscribe("pulled").await.unwrap();
     let pull = "$JS.API.CONSUMER.MSG.NEXT.A.w";
     c.publish_with_reply(pull, "pulled", "1".into()).await.unwrap();

@@ -169,7 +169,7 @@ async fn a_server_that_was_to_have_others_is_not_healthy_alone() {
         assert!(body.contains(&format!("{name} is configured")), "{body}");
         assert!(server.log().contains(&format!("[ERR] {name} is configured")));
         // Orchestrators ask these to decide about traffic and restarts.
-        for probe in ["js-server-only=true", "js-enabled-only=true"] {
+        for probe in ["js-server-only=true", "js-enabled-only=true", "js-started-only=true"] {
             assert_eq!(get(&server, &format!("/healthz?{probe}")).0, 200, "{name}: {probe}");
         }
         let details: Value =

@@ -87,6 +87,7 @@ async fn a_store_of_nats_server_is_left_alone_and_named() {
     let (status, body) = get(&server, "/healthz");
     assert_eq!(status, 503, "{body}");
     assert!(body.contains("3 streams of nats-server (accounts: $G, SHOP)"), "{body}");
+    assert_eq!(get(&server, "/healthz?js-started-only=true").0, 503, "nothing was recovered");
     let log = server.log();
     for said in ["account $G: ORDERS", "account SHOP: BILLS, CARTS", "gust import --from"] {
         assert!(log.contains(said), "{said}: {log}");

@@ -36,8 +36,8 @@ lifecycle:
 {{- if $monitor.enabled }}
 {{- $scheme := ternary "HTTPS" "HTTP" $monitor.tls.enabled }}
 startupProbe:
-  # Until all streams are recovered, a quarter of an hour at most.
-  httpGet: { path: /healthz, port: monitor, scheme: {{ $scheme }} }
+  # Until all streams are recovered and have caught up, a quarter of an hour at most.
+  httpGet: { path: "/healthz?js-started-only=true", port: monitor, scheme: {{ $scheme }} }
   periodSeconds: 5
   timeoutSeconds: 5
   failureThreshold: 180
