@@ -246,6 +246,21 @@ def clustered():
             run(*sources, "--dry-run", code=code)
 
 
+def placed():
+    """A stream whose placement no servers fit is not taken, however often that is tried."""
+    with Cluster(reference_binary(), ACCOUNTS + "\nserver_tags: [ssd]", jetstream=True) as old:
+        stream(connect(old.servers[0]), "FAST", 5, num_replicas=3, placement={"tags": ["ssd"]})
+        for server in old.servers:
+            server.stop()
+        with Cluster(None, ACCOUNTS, jetstream=True) as new:
+            first = new.servers[0]
+            stream(connect(first, "b"), "READY", 0, num_replicas=3)
+            command = [*(f"--from={s.store}" for s in old.servers), "--server", first.url, "--user", "a", "--password", "a"]
+            for _ in range(2):
+                has(run(*command, code=1), "FAST: FAILED", "tags not matched ['ssd']")
+            equal(attempt(connect(first), "STREAM.NAMES")["streams"], None, "streams")
+
+
 def damaged():
     """Damage to what has a hash is noticed, and concerns only its stream."""
     with Server(reference_binary(), ACCOUNTS) as old, Server(None, ACCOUNTS) as new:
@@ -339,7 +354,7 @@ def main():
             suite.run(f"{version} {cipher or 'plain'}", moves, version, cipher)
     for version in ("2.10.26", "2.15.1"):
         suite.run(f"{version} killed", killed, version)
-    for check in (clustered, damaged, mistakes, undelivered, mirrored):
+    for check in (clustered, placed, damaged, mistakes, undelivered, mirrored):
         suite.run(check.__name__, check)
     suite.done()
 

@@ -101,12 +101,26 @@ fn compare(stream: &Stream<'_>, info: &Value) -> Result<Outcome, Error> {
     let (here, there) = (&stream.state, &info["state"]);
     let created = info["created"].as_str().and_then(Time::parse);
     if created == Some(stream.created) && there["last_seq"] == here.last_seq {
-        return Ok(Outcome::Present);
+        return check_replicas(info).map(|()| Outcome::Present);
     }
     Err(Error::Target(format!(
         "the server has another stream of this name (last sequence {}, here \
          {}); it is left as it is, delete it to import this one",
         there["last_seq"], here.last_seq
+    )))
+}
+
+/// Fails for a stream that has fewer replicas than it is to have, unless it is getting them.
+fn check_replicas(info: &Value) -> Result<(), Error> {
+    let cluster = &info["cluster"];
+    let wanted = info["config"]["num_replicas"].as_u64().unwrap_or(1);
+    let has = cluster["replicas"].as_array().map_or(0, Vec::len) as u64 + 1;
+    if has >= wanted || cluster["desired"].is_object() {
+        return Ok(());
+    }
+    Err(Error::Target(format!(
+        "the server has it from an earlier import, but with {has} of {wanted} replicas; see that \
+         enough servers fit it, then delete it and repeat the import"
     )))
 }
 
@@ -119,5 +133,23 @@ fn answer(body: &[u8]) -> Result<Value, Error> {
             Err(Error::Target(format!("the server refuses it: {why} ({code})")))
         }
         None => Ok(answer),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_stream_is_there_when_it_has_its_replicas_or_is_getting_them() {
+        let check = |wanted: u64, cluster: Value| {
+            check_replicas(&json!({ "config": { "num_replicas": wanted }, "cluster": cluster }))
+        };
+        assert!(check(1, Value::Null).is_ok());
+        assert!(check(3, json!({ "leader": "a", "replicas": [{}, {}] })).is_ok());
+        assert!(check(3, json!({ "leader": "a", "desired": {} })).is_ok());
+        let why = check(3, json!({ "leader": "a" })).unwrap_err().to_string();
+        assert!(why.contains("1 of 3 replicas"), "{why}");
     }
 }

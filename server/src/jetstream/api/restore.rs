@@ -50,6 +50,7 @@ impl Request {
             stream_change::restore(&request.config, name, &view)
         })?;
         place::check_replicas(&self.js, &config)?;
+        self.check_places(&config, Vec::new())?;
         self.permit(|user| rights::stream(&config, None, user))?;
         let id = self.server().nuid();
         let subject = format!("$JS.SNAPSHOT.RESTORE.{name}.{id}");
@@ -58,6 +59,15 @@ impl Request {
         let task = self.clone();
         tokio::task::spawn_local(async move { task.restore(config, &id, &sub, rx).await });
         Ok(e.answer(Restore { deliver_subject: subject }))
+    }
+
+    /// Whether enough servers fit a stream with several replicas, beside those that `stay`. It is
+    /// recorded before it gets them, and would be left with one.
+    fn check_places(&self, config: &StreamConfig, stay: Vec<u64>) -> Result<(), ApiError> {
+        if self.js.cluster.is_some() && place::replicas(config) > 1 {
+            self.fill(config, stay, &[])?;
+        }
+        Ok(())
     }
 
     async fn restore(
@@ -133,6 +143,8 @@ impl Request {
         let _change = self.enter().await?;
         let _claim = self.js.claims.claim(&self.account.name, &name).await;
         self.refuse_unserved(&name)?;
+        // Servers may have left meanwhile.
+        self.check_places(&asset.config, vec![self.js.assets.replica()])?;
         self.js.assets.decide(|registry| {
             // Others may have taken the name or the subjects meanwhile.
             let view = View::new(registry, self.server(), &self.js, &self.account);
