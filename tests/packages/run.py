@@ -335,9 +335,10 @@ def unit():
         (Path(folder) / "etc").mkdir()
         sh("systemd-sysusers", f"--root={folder}", str(CONFIG / "systemd" / "gust.sysusers"))
         has((Path(folder) / "etc" / "passwd").read_text(), "gust:")
-    environment = os.environ | {"HOSTNAME": "here"}
-    subprocess.run([server_binary(), "-t", "-c", CONFIG / "systemd" / "gust.conf"],
-                   env=environment, check=True, capture_output=True)
+    # getifaddrs needs it.
+    has(re.search(r"^RestrictAddressFamilies=(.*)", text, re.M)[1].split(), "AF_NETLINK")
+    # `gust -t` and `gust import` read the file outside of the unit.
+    sh("env", "-i", server_binary(), "-t", "-c", CONFIG / "systemd" / "gust.conf")
 
 
 def alerts():
