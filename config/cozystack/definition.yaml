@@ -38,7 +38,7 @@ spec:
         "replicas": {"description": "Servers. Streams need a majority, so the number is odd.", "type": "integer", "enum": [1, 3, 5], "default": 3},
         "resourcesPreset": {"description": "Size of each server.", "type": "string", "default": "nano",
           "enum": ["nano", "micro", "small", "medium", "large", "xlarge", "2xlarge"]},
-        "resources": {"description": "Instead of the preset's.", "type": "object", "properties": {
+        "resources": {"description": "Instead of the preset's. The most connections follow the memory.", "type": "object", "properties": {
           "cpu": {"x-kubernetes-int-or-string": true}, "memory": {"x-kubernetes-int-or-string": true}}},
         "storageClass": {"description": "Of the volumes; it cannot be changed later.", "type": "string"},
         "external": {"description": "Clients come through a load balancer.", "type": "boolean", "default": false},

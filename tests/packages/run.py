@@ -1,6 +1,7 @@
 """What is installed: chart, manifests, image, unit, alerts. See tests/packages.sh."""
 
 import base64
+import contextlib
 import json
 import math
 import os
@@ -53,6 +54,7 @@ config:
   admin: { enabled: true, tls: { enabled: true, secretName: nats-tls } }
   merge: { max_payload: << 8MB >>, mappings: { from: to } }
 container: { env: { TZ: UTC } }
+promExporter: { podMonitor: { enabled: true } }
 """
 
 EVERYTHING = """
@@ -75,11 +77,17 @@ dashboard: { enabled: true }
 natsBox: { enabled: false }
 """
 
+MEMORY = "config.jetstream.enabled=true config.jetstream.memoryStore.enabled=true"
+
 # What is refused, and what the refusal has to say.
 REFUSED = {
     "config.cluster.enabled=true config.cluster.replicas=2": ["replicas is 2", "majority", "Use 1, 3 or 5"],
     "config.cluster.enabled=true config.cluster.replicas=4": ["replicas is 4", "Use 1, 3 or 5"],
-    "config.jetstream.fileStore.pvc.size=20GB": ["/config/jetstream/fileStore/pvc/size", "[KMGT]i?"],
+    "config.jetstream.fileStore.pvc.size=20GB": ["config.jetstream.fileStore.pvc.size", "20GB", "as in 20Gi"],
+    "config.jetstream.fileStore.maxSize=20": ["config.jetstream.fileStore.maxSize", "as in 20Gi"],
+    "config.jetstream.memoryStore.maxSize=1.5Gi": ["config.jetstream.memoryStore.maxSize", "a whole number"],
+    "config.resolver.pvc.size=1GB": ["config.resolver.pvc.size", "as in 20Gi"],
+    "container.resources.limits.memory=2GB": ["2GB", "as in 2Gi"],
     "config.clutser.enabled=true": ["'clutser' not allowed"],
     "preset=huge": ["/preset", "'nano', 'micro', 'small'"],
     "config.mqtt.enabled=true": ["Set config.jetstream.enabled"],
@@ -88,10 +96,14 @@ REFUSED = {
     "config.gateway.enabled=true networkPolicy.enabled=true": ["networkPolicy.gateways"],
     "config.nats.tls.enabled=true": ["there is no certificate", "config.nats.tls.secretName"],
     "config.websocket.ingress.enabled=true": ["config.websocket.enabled", "ingress.hosts"],
-    "natsBox.enabled=true": ["/natsBox/enabled", "must be false"],
+    "natsBox.enabled=true": ["Set natsBox.enabled to false", "port-forward"],
+    "natsBox.container.image.tag=x": ["Set natsBox.enabled to false"],
+    "reloader.enabled=true": ["Set reloader.enabled to false", "-sl=reload"],
     "users.shop.password=a config.merge.authorization.token=b": ["Declare all users in one place"],
     "config.jetstream.enabled=true users.a.account=A users.b.password=b": ["users.b", "Give each user an account"],
-    "preset=nano config.jetstream.enabled=true config.jetstream.memoryStore.enabled=true": ["Use a larger preset"],
+    f"{MEMORY} preset=nano": ["Use a larger preset"],
+    f"{MEMORY} config.jetstream.memoryStore.maxSize=1Gi": ["maxSize is 1Gi", "512Mi", "larger preset"],
+    f"{MEMORY} preset=large config.jetstream.memoryStore.maxSize=1Gi container.merge.resources.limits.memory=1G": ["uses 1G"],
 }
 
 
@@ -99,14 +111,65 @@ def container_of(objects):
     return one(objects, "StatefulSet")["spec"]["template"]["spec"]["containers"][0]
 
 
+def refusal(text, *where):
+    try:
+        render(text, *where)
+    except helm.HelmError as e:
+        return str(e)
+    raise AssertionError(f"taken: {text} {where}")
+
+
 def refuses():
     for text, parts in REFUSED.items():
-        try:
-            render(text)
-        except helm.HelmError as e:
-            has(str(e), *parts)
-        else:
-            raise AssertionError(f"taken: {text}")
+        has(refusal(text), *parts)
+
+
+@contextlib.contextmanager
+def finding(template, lookup, found):
+    """Rendering alone has no cluster to look into, so a copy of the chart is given what it would find."""
+    with tempfile.TemporaryDirectory() as folder:
+        copy = Path(shutil.copytree(CHART, Path(folder) / "gust"))
+        file = copy / "templates" / template
+        equal(file.read_text().count(lookup), 1, "look-ups")
+        file.write_text(file.read_text().replace(lookup, found))
+        yield copy
+
+
+def refuses_other_releases():
+    """An upgrade goes over a release of this chart, and not over one of the official chart."""
+    def running(name, labels):
+        sets = json.dumps({name: {"spec": {"selector": {"matchLabels": labels}}}})
+        return finding("_check.tpl", 'lookup "apps/v1" "StatefulSet" $namespace $name', f"get (fromJson `{sets}`) $name")
+
+    def official(release):
+        return {f"app.kubernetes.io/{k}": v for k, v in {"name": "nats", "instance": release, "component": "nats"}.items()}
+
+    for release, name in (("nats", "nats"), ("bus", "bus-nats")):
+        with running(name, official(release)) as chart:
+            has(refusal(TYPED, chart, release), f"StatefulSet {name} ", "another release name", "docs/migrating.md")
+            render(TYPED, chart, "gust")
+    with running("bus-nats", official("bus-nats")) as chart:
+        render(TYPED, chart, "bus")
+    with running("nats", one(render(TYPED)[0], "StatefulSet")["spec"]["selector"]["matchLabels"]) as chart:
+        render(TYPED, chart)
+
+
+def sizes():
+    """Nothing of the preset stays beside resources that are given."""
+    small = {"cpu": "1", "memory": "512Mi"}
+    for text, resources, connections, room in (
+        ("", {"requests": small, "limits": small}, "5000", "96Mi"),
+        ("preset=nano container.resources.limits.memory=5Gi", {"limits": {"memory": "5Gi"}}, "40000", "768Mi"),
+        ("container.resources.limits.memory=1.5G", {"limits": {"memory": "1.5G"}}, "10000", "192Mi"),
+        ("container.resources.limits.memory=2147483648", {"limits": {"memory": 2 << 30}}, "20000", "384Mi"),
+        ("container.merge.resources.limits.memory=256Mi", {"limits": {"memory": "256Mi"}}, "2000", "32Mi"),
+        ("container.merge.resources.requests.cpu=4", {"requests": {"cpu": 4}}, None, "96Mi"),
+        ("config.merge.max_connections=7", {"requests": small, "limits": small}, "7", "96Mi"),
+    ):
+        objects, _ = render(f"{MEMORY} {text}")
+        file = dict(re.findall(r"(\w+): (\w+)", one(objects, "Secret", "nats-config")["stringData"]["nats.conf"]))
+        got = container_of(objects)["resources"], file.get("max_connections"), file["max_memory_store"]
+        equal(got, (resources, connections, room), text)
 
 
 def renders():
@@ -138,16 +201,9 @@ def password(objects, user, secret="nats-credentials"):
 
 
 def keeps_passwords():
-    """An upgrade finds the Secret of the release before. Rendering alone has no cluster to look
-    into, so a copy of the chart is given what it would find."""
+    """An upgrade finds the Secret of the release before."""
     found = 'dict "data" (dict "shop" ("of before" | b64enc) "audit" ("old" | b64enc))'
-    with tempfile.TemporaryDirectory() as folder:
-        copy = Path(shutil.copytree(CHART, Path(folder) / "gust"))
-        config = copy / "templates" / "_config.tpl"
-        text, changes = re.subn(r'lookup "v1" "Secret" \S+ \(include "gust.credentials" \.\)',
-                                lambda _: found, config.read_text())
-        equal(changes, 1, "look-ups")
-        config.write_text(text)
+    with finding("_config.tpl", 'lookup "v1" "Secret" $namespace (include "gust.credentials" .)', found) as copy:
         objects, _ = render(STREAMS, copy)
     equal(password(objects, "shop"), "of before", "a generated password")
     equal(password(objects, "audit"), 'of "her" own $X', "a given password")
@@ -262,17 +318,36 @@ def logins(objects, pod):
     has(ops.request("$SYS.REQ.SERVER.PING").json()["server"]["name"], "nats-0")
 
 
-def secured(image):
-    """Certificates from Secrets, probes over HTTPS."""
+def certified():
+    """A new key and its certificate."""
     with tempfile.TemporaryDirectory() as folder:
         sh("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
            "-subj", "/CN=nats", "-keyout", f"{folder}/key", "-out", f"{folder}/certificate")
-        key, certificate = ((Path(folder) / name).read_text() for name in ("key", "certificate"))
+        return [(Path(folder) / name).read_text() for name in ("key", "certificate")]
+
+
+def renews(pod, notes):
+    """The command in the notes loads what the kubelet has put in the place of a certificate."""
+    key, certificate = certified()
+    for file in pod.dir.rglob("tls.key"):
+        file.write_text(key)
+        file.with_name("tls.crt").write_text(certificate)
+    command = re.search(r"renewed certificate.*\n.* -- (.+)", notes)[1]
+    equal(pod.execute(command.split()).returncode, 0, command)
+    until(lambda: ssl.get_server_certificate((pod.address, pod.port("monitor"))) == certificate, "the new one is served", 60)
+
+
+def secured(image):
+    """Certificates from Secrets, probes and scrapes over HTTPS."""
+    key, certificate = certified()
+    objects, notes = render(SECURED)
+    endpoint = one(objects, "PodMonitor")["spec"]["podMetricsEndpoints"][0]
+    equal((endpoint["scheme"], endpoint.get("tlsConfig")), ("https", {"insecureSkipVerify": True}), "the scrape")
     secrets = [
         {"kind": "Secret", "metadata": {"name": "nats-tls"}, "stringData": {"tls.crt": certificate, "tls.key": key}},
         {"kind": "Secret", "metadata": {"name": "ca"}, "stringData": {"ca.crt": certificate}},
     ]
-    with Workload(render(SECURED)[0] + secrets, image) as workload:
+    with Workload(objects + secrets, image) as workload:
         status, body = workload.pods[0].get("/varz", "monitor", "HTTPS")
         equal((status, json.loads(body)["max_payload"], json.loads(body)["tls_required"]), (200, 8 << 20, True), "varz")
         Raw(workload.pods[0].port("gateway"), workload.pods[0].address).close()
@@ -280,6 +355,7 @@ def secured(image):
         request = urllib.request.Request(f"https://{workload.pods[0].address}:8322/api/v1/session", login,
                                          {"Content-Type": "application/json", "Sec-Fetch-Site": "same-origin"})
         has(urllib.request.urlopen(request, context=ssl._create_unverified_context()).read(), b'"admin"')
+        renews(workload.pods[0], notes)
 
 
 def image_as_documented(image):
@@ -380,11 +456,22 @@ def deletions(image):
         assert sorted(pauses)[math.ceil(0.99 * soak) - 1] < 3, "p99 of the time without acks is 3 s or more"
 
 
-def replicates(pods, user, secret):
+def replicates(pods, user, secret, storage="file"):
     client = connect(pods[0], user, secret)
-    until(lambda: "error" not in client.request("$JS.API.STREAM.CREATE.S", {"name": "S", "num_replicas": 3}).json(),
-          "a stream has three replicas", 60)
+    config = {"name": "S", "num_replicas": 3, "storage": storage}
+    until(lambda: "error" not in client.request("$JS.API.STREAM.CREATE.S", config).json(), "a stream has three replicas", 60)
     until(lambda: b'"seq"' in client.request("S", "1").data, "it takes a message", 60)
+
+
+def in_memory(image):
+    """Servers without volumes for files, whose routes have a login that a URL has to escape."""
+    given = values(f"{MEMORY} config.jetstream.fileStore.enabled=false config.cluster.enabled=true")
+    given["config"]["cluster"]["routeURLs"] = {"user": "a route", "password": "one + two@3"}
+    objects, _ = render(json.dumps(given))
+    validate(objects)
+    equal(one(objects, "StatefulSet")["spec"]["volumeClaimTemplates"], None, "claims")
+    with Workload(objects, image) as workload:
+        replicates(workload.pods, None, None, "memory")
 
 
 def cluster_sample(image):
@@ -437,6 +524,8 @@ def beside(image):
 
 suite.run("chart-renders", renders)
 suite.run("chart-refuses", refuses)
+suite.run("chart-refuses-other-releases", refuses_other_releases)
+suite.run("chart-sizes", sizes)
 suite.run("chart-keeps-passwords", keeps_passwords)
 suite.run("versions", versions_agree)
 suite.run("manifests", lambda: [validate(manifest(name)) for name in ("single.yaml", "cluster.yaml")])
@@ -452,6 +541,7 @@ suite.run("image-no-volume", no_volume)
 suite.run("chart-cluster", cluster, render(TYPED)[0], files)
 suite.run("chart-streams", streams, render(STREAMS)[0], files, "shop")
 suite.run("chart-full", starts_when_full, files)
+suite.run("chart-memory", in_memory, files)
 suite.run("chart-tls", secured, files)
 suite.run("manifest-single", streams, manifest("single.yaml"), files)
 suite.run("manifest-cluster", cluster, manifest("cluster.yaml"), files)

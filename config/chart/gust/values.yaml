@@ -2,7 +2,7 @@
 # that its commands and value files work. `merge` is laid over what the chart makes.
 
 # Size of each server: nano, micro, small, medium, large, xlarge or 2xlarge. It sets processor,
-# memory, the most connections and the room for streams in memory.
+# memory, the most connections and the room for streams in memory. container.resources replace it.
 preset: small
 
 # Who may log in, by name. Without users everybody who reaches the port may do everything.
@@ -31,6 +31,10 @@ nameOverride:
 fullnameOverride:
 namespaceOverride:
 
+# Renewed certificates, here and in all tls blocks, are not loaded by themselves. When the pods
+# have the new files (within a minute or two), each takes them while it runs:
+# kubectl exec POD -- nats-server -sl=reload=/var/run/nats/nats.pid
+#
 # A bundle of authorities for all tls blocks, from a ConfigMap or a Secret.
 tlsCA: { enabled: false, configMapName: , secretName: , dir: /etc/nats-ca-cert, key: ca.crt }
 
@@ -49,6 +53,7 @@ config:
   jetstream:
     enabled: false
     fileStore:
+      # Without it `dir` is an emptyDir, for the log and the list of streams.
       enabled: true
       dir: /data
       # Kubernetes changes no volumes of an existing StatefulSet. To grow: enlarge the claims,
@@ -58,7 +63,7 @@ config:
       maxSize:
     memoryStore:
       enabled: false
-      # default: what the preset has room for
+      # less than the memory limit; default: what the preset has room for
       maxSize:
     merge: {}
 
@@ -139,7 +144,9 @@ container:
   ports: {}
   # NAME: text, or NAME: { valueFrom: … }
   env: {}
-  # instead of the preset's
+  # Instead of the preset's, also when given in `merge`. The most connections and the room for streams
+  # in memory are then those of the largest preset that fits limits.memory. Without that limit
+  # max_connections is the server's default. config.merge.max_connections sets it in any case.
   resources: {}
   merge: {}
 
@@ -180,7 +187,9 @@ podDisruptionBudget: { enabled: true, name: , merge: {} }
 # NetworkPolicyPeers given here. Gateways only from those given.
 networkPolicy: { enabled: false, clients: [], monitoring: [], gateways: [], merge: {} }
 
-# The server has its metrics on the monitoring port; there is no exporter beside it.
+# The server has its metrics on the monitoring port; there is no exporter beside it. With
+# config.monitor.tls Prometheus does not verify the certificate, unless `merge` has other
+# spec.podMetricsEndpoints.
 promExporter:
   podMonitor: { enabled: false, name: , merge: {} }
 # Alerts for the Prometheus operator, and a board for Grafana's sidecar.

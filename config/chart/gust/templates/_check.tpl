@@ -1,6 +1,23 @@
 {{- /* What a schema cannot say with its reason. Each refusal names the value and the remedy. */ -}}
 {{- define "gust.check" -}}
+{{- include "gust.checkRunning" . }}
+{{- range $name, $remedy := dict
+  "natsBox" "Run the nats tool on your machine, through `kubectl port-forward`."
+  "reloader" "A changed configuration restarts the servers; after a certificate is renewed, run `nats-server -sl=reload=/var/run/nats/nats.pid` in each pod." }}
+{{- if and (hasKey $.Values $name) (dig "enabled" true (index $.Values $name)) }}
+{{- fail (printf "%s is not part of this chart. Set %s.enabled to false. %s" $name $name $remedy) }}
+{{- end }}
+{{- end }}
 {{- with .Values.config }}
+{{- range $name, $size := dict
+  "jetstream.fileStore.pvc.size" .jetstream.fileStore.pvc.size
+  "jetstream.fileStore.maxSize" .jetstream.fileStore.maxSize
+  "jetstream.memoryStore.maxSize" .jetstream.memoryStore.maxSize
+  "resolver.pvc.size" .resolver.pvc.size }}
+{{- if not (or (kindIs "invalid" $size) (regexMatch "^[1-9][0-9]*[KMGT]i?$" (toString $size))) }}
+{{- fail (printf "config.%s is %q. Write a whole number with Ki, Mi, Gi or Ti, as in 20Gi." $name (toString $size)) }}
+{{- end }}
+{{- end }}
 {{- if and .cluster.enabled (not (has (int .cluster.replicas) (list 1 3 5))) }}
 {{- fail (printf "config.cluster.replicas is %d: streams need a majority of the servers, so an even number survives no more failures than one server less, and two none at all. Use 1, 3 or 5." (int .cluster.replicas)) }}
 {{- end }}
@@ -35,8 +52,14 @@
 {{- if and .enabled (not .fileStore.enabled) (not .memoryStore.enabled) }}
 {{- fail "config.jetstream: neither fileStore nor memoryStore is enabled, so there is no place for streams. Enable one of them." }}
 {{- end }}
-{{- if and .enabled .memoryStore.enabled (not .memoryStore.maxSize) (eq $.Values.preset "nano") }}
-{{- fail "config.jetstream.memoryStore: the preset nano has no room for streams in memory. Use a larger preset, or set memoryStore.maxSize." }}
+{{- if and .enabled .memoryStore.enabled }}
+{{- $size := include "gust.size" $ | fromJson }}
+{{- if and (not .memoryStore.maxSize) (eq $size.room "0") }}
+{{- fail "config.jetstream.memoryStore: a server of this size has no room for streams in memory. Use a larger preset or memory limit, or set memoryStore.maxSize." }}
+{{- end }}
+{{- if and .memoryStore.maxSize $size.memory (ge (include "gust.bytes" .memoryStore.maxSize | int64) (include "gust.bytes" $size.memory | int64)) }}
+{{- fail (printf "config.jetstream.memoryStore.maxSize is %s, but a server is killed when it uses %v of memory. Lower it, or use a larger preset or memory limit." .memoryStore.maxSize $size.memory) }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- if .jetstream.enabled }}
@@ -60,5 +83,21 @@
 {{- end }}
 {{- if and (or .Values.promExporter.podMonitor.enabled) (not .Values.config.monitor.enabled) }}
 {{- fail "promExporter.podMonitor.enabled: the metrics are on the monitoring port. Set config.monitor.enabled." }}
+{{- end }}
+{{- end }}
+
+{{- /* Over a release of the official chart Helm would turn the Services away from its pods and then
+       fail at the selector, which cannot change; or it would delete a StatefulSet of another name. */ -}}
+{{- define "gust.checkRunning" -}}
+{{- $namespace := .Values.namespaceOverride | default .Release.Namespace }}
+{{- $own := .Values.statefulSet.name | default (include "gust.fullname" .) }}
+{{- range $name := list $own (printf "%s-nats" .Release.Name) }}
+{{- with lookup "apps/v1" "StatefulSet" $namespace $name }}
+{{- $has := .spec.selector.matchLabels | default dict }}
+{{- $wants := (include "gust.merged" (list $ "gust.statefulset" $.Values.statefulSet.merge) | fromYaml).spec.selector.matchLabels }}
+{{- if and (not (deepEqual $has $wants)) (or (eq $name $own) (eq (get $has "app.kubernetes.io/instance") $.Release.Name)) }}
+{{- fail (printf "The StatefulSet %s selects its pods by other labels, %s: it is of another chart, or nameOverride has changed. Gust does not upgrade nats-servers in place. Install it under another release name and move the streams, as docs/migrating.md says under Kubernetes." $name (toJson $has)) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,10 +1,12 @@
 {{- /* The configuration as a map; gust.conf writes it down. */ -}}
 {{- define "gust.config" -}}
-{{- $preset := include "gust.preset" $ | fromJsonArray -}}
+{{- $size := include "gust.size" $ | fromJson -}}
 {{- with .Values.config }}
 server_name: << $SERVER_NAME >>
 port: {{ .nats.port }}
-max_connections: {{ index $preset 2 }}
+{{- with $size.connections }}
+max_connections: {{ . }}
+{{- end }}
 pid_file: /var/run/nats/nats.pid
 # Together less than the pod's terminationGracePeriodSeconds.
 lame_duck_grace_period: 10s
@@ -49,9 +51,9 @@ cluster: {{ include "gust.cluster" $ | fromYaml | toJson }}
 {{- with .jetstream }}
 {{- if .enabled }}
 jetstream:
-  max_memory_store: << {{ ternary (.memoryStore.maxSize | default (index $preset 3)) "0" .memoryStore.enabled }} >>
-  {{- if .fileStore.enabled }}
+  max_memory_store: << {{ ternary (.memoryStore.maxSize | default $size.room) "0" .memoryStore.enabled }} >>
   store_dir: {{ .fileStore.dir }}
+  {{- if .fileStore.enabled }}
   max_file_store: << {{ .fileStore.maxSize | default .fileStore.pvc.size }} >>
   {{- else }}
   max_file_store: 0
@@ -75,7 +77,8 @@ resolver: { dir: {{ .resolver.dir }} }
 {{- $login := "" }}
 {{- with .routeURLs }}
 {{- if .password }}
-{{- $login = printf "%s:%s@" (urlquery .user) (urlquery .password) }}
+{{- /* Only in a query does a plus stand for a space. */}}
+{{- $login = printf "%s:%s@" (urlquery .user) (urlquery .password) | replace "+" "%20" }}
 authorization: {{ dict "user" .user "password" .password | toJson }}
 {{- end }}
 {{- end }}

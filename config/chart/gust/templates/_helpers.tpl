@@ -40,16 +40,46 @@ labels:
 {{- if and .Values.config.cluster.enabled (gt (include "gust.replicas" . | int) 1) }}yes{{ end }}
 {{- end }}
 
-{{- /* Processor, memory, most connections, room for streams in memory. */ -}}
-{{- define "gust.preset" -}}
-{{- index (dict
-  "nano"    (list "250m" "128Mi"   500 "0")
-  "micro"   (list "500m" "256Mi"  2000 "32Mi")
-  "small"   (list "1"    "512Mi"  5000 "96Mi")
-  "medium"  (list "1"    "1Gi"   10000 "192Mi")
-  "large"   (list "2"    "2Gi"   20000 "384Mi")
-  "xlarge"  (list "4"    "4Gi"   40000 "768Mi")
-  "2xlarge" (list "8"    "8Gi"   64000 "1536Mi")) .Values.preset | toJson }}
+{{- /* By rising size: name, processor, memory, most connections, room for streams in memory. */ -}}
+{{- define "gust.presets" -}}
+- [nano,    250m, 128Mi,   500, "0"]
+- [micro,   500m, 256Mi,  2000, 32Mi]
+- [small,   "1",  512Mi,  5000, 96Mi]
+- [medium,  "1",  1Gi,   10000, 192Mi]
+- [large,   "2",  2Gi,   20000, 384Mi]
+- [xlarge,  "4",  4Gi,   40000, 768Mi]
+- [2xlarge, "8",  8Gi,   64000, 1536Mi]
+{{- end }}
+
+{{- /* The size of a server: resources, memory (its limit), connections, and room for streams in
+       memory. Resources that are given replace the preset's, and the rest follows their memory. */ -}}
+{{- define "gust.size" -}}
+{{- $presets := include "gust.presets" . | fromYamlArray }}
+{{- $row := list }}
+{{- range $presets }}{{ if eq (first .) $.Values.preset }}{{ $row = . }}{{ end }}{{ end }}
+{{- $merged := dig "resources" dict (.Values.container.merge | default dict) | default dict }}
+{{- $resources := mergeOverwrite (deepCopy (.Values.container.resources | default dict)) (deepCopy $merged) }}
+{{- if not $resources }}
+{{- $both := dict "cpu" (index $row 1) "memory" (index $row 2) }}
+{{- $resources = dict "requests" $both "limits" $both }}
+{{- end }}
+{{- $memory := ($resources.limits | default dict).memory }}
+{{- if $memory }}
+{{- $row = first $presets }}
+{{- range $presets }}
+{{- if le (include "gust.bytes" (index . 2) | int64) (include "gust.bytes" $memory | int64) }}{{ $row = . }}{{ end }}
+{{- end }}
+{{- end }}
+{{- dict "resources" $resources "memory" $memory "connections" (ternary 0 (index $row 3) (empty $memory)) "room" (last $row) | toJson }}
+{{- end }}
+
+{{- /* A quantity of Kubernetes as a number. */ -}}
+{{- define "gust.bytes" -}}
+{{- $number := regexFind "^[0-9.]+([eE][+-]?[0-9]+)?" (toString .) }}
+{{- $units := dict "" 1 "m" 1e-3 "k" 1e3 "K" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 }}
+{{- $unit := get $units (trimPrefix $number (toString .)) }}
+{{- if not (and $number $unit) }}{{ fail (printf "%v is no amount of memory. Write it with Ki, Mi, Gi or Ti, as in 2Gi." .) }}{{ end }}
+{{- mulf $number $unit | int64 }}
 {{- end }}
 
 {{- define "gust.image" -}}
@@ -81,12 +111,13 @@ monitor: {{ .monitor.port }}
 {{- end }}
 {{- end }}
 
-{{- /* Volumes of the pods that outlive them: name, directory, claim. */ -}}
+{{- /* Volumes that the server writes to: name, directory, claim. JetStream needs one also for
+       streams in memory. */ -}}
 {{- define "gust.stores" -}}
 {{- $name := include "gust.fullname" . -}}
 {{- with .Values.config.jetstream }}
-{{- if and .enabled .fileStore.enabled }}
-- { name: {{ .fileStore.pvc.name | default (printf "%s-js" $name) }}, dir: {{ .fileStore.dir }}, pvc: {{ toJson .fileStore.pvc }} }
+{{- if .enabled }}
+- { name: {{ .fileStore.pvc.name | default (printf "%s-js" $name) }}, dir: {{ .fileStore.dir }}, pvc: {{ ternary .fileStore.pvc (dict "enabled" false) .fileStore.enabled | toJson }} }
 {{- end }}
 {{- end }}
 {{- with .Values.config.resolver }}

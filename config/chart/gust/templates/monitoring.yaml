@@ -12,6 +12,8 @@ spec:
     path: /metrics
     {{- if .Values.config.monitor.tls.enabled }}
     scheme: https
+    # Pods are asked by their address, which no certificate names.
+    tlsConfig: { insecureSkipVerify: true }
     {{- end }}
 {{- end }}
 

@@ -1,7 +1,6 @@
 {{- include "gust.check" . }}
 {{- define "gust.container" }}
 {{- $monitor := .Values.config.monitor }}
-{{- $preset := include "gust.preset" . | fromJsonArray }}
 name: nats
 image: {{ include "gust.image" . }}
 {{- with .Values.container.image.pullPolicy | default .Values.global.image.pullPolicy }}
@@ -19,12 +18,8 @@ ports:
 {{- range $name, $port := include "gust.ports" . | fromYaml }}
 - {{ merge (dict "name" $name "containerPort" $port) (index $.Values.container.ports $name | default dict) | toJson }}
 {{- end }}
-resources:
-{{- with .Values.container.resources }}{{ toYaml . | nindent 2 }}{{ else }}
-  # The server takes as many threads as it may use processors, and sizes its buffers by the memory.
-  requests: { cpu: {{ first $preset }}, memory: {{ index $preset 1 }} }
-  limits: { cpu: {{ first $preset }}, memory: {{ index $preset 1 }} }
-{{- end }}
+# The server takes as many threads as it may use processors, and sizes its buffers by the memory.
+resources: {{ (include "gust.size" . | fromJson).resources | toJson }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
