@@ -472,6 +472,7 @@ def in_memory(image):
     equal(one(objects, "StatefulSet")["spec"]["volumeClaimTemplates"], None, "claims")
     with Workload(objects, image) as workload:
         replicates(workload.pods, None, None, "memory")
+        until(lambda: workload.pods[0].get("/healthz")[0] == 200, "no room for files is no fault", 60)
 
 
 def cluster_sample(image):

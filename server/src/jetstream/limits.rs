@@ -129,9 +129,9 @@ impl ServerLimits {
         self.free.load(Relaxed)
     }
 
-    /// Says so if file streams hold all that they may.
+    /// Says so if file streams hold all that they may. A server that is to have none is not full.
     pub fn used_up(&self) -> Option<String> {
-        self.exceeded(false).then(|| {
+        (self.exceeded(false) && self.storage.load(Relaxed) > 0).then(|| {
             format!(
                 "JetStream: file streams hold {} MiB and may hold {} (max_file_store); publishes to \
                  them are refused. Delete messages or streams, or allow more",
