@@ -425,6 +425,9 @@ def alerts():
         shutil.copy(rules, folder)
         tests = shutil.copy(Path(__file__).parent / "alerts_test.yaml", folder)
         sh("promtool", "test", "rules", str(tests))
+        cases = [case for test in yaml.safe_load(Path(tests).read_text())["tests"] for case in test["alert_rule_test"]]
+    names = {rule["alert"] for group in yaml.safe_load(rules.read_text())["groups"] for rule in group["rules"]}
+    equal(names - {case["alertname"] for case in cases if case.get("exp_alerts")}, set(), "alerts that fire in no test")
     objects, _ = render("prometheusRule.enabled=true promExporter.podMonitor.enabled=true")
     equal(one(objects, "PrometheusRule")["spec"], yaml.safe_load(rules.read_text()), "PrometheusRule")
     endpoint = one(objects, "PodMonitor")["spec"]["podMetricsEndpoints"][0]
