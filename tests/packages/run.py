@@ -191,7 +191,7 @@ def versions_agree():
         equal((chart["version"], chart["appVersion"]), (version, version), file)
     files = [*(CONFIG / "manifests").iterdir(), CONFIG / "chart" / "official-values.yaml", CONFIG / "cozystack" / "definition.yaml"]
     for file in files:
-        for tag in re.findall(r"gust:(\d\S*)|tag: (\S+)", file.read_text()):
+        for tag in re.findall(r"(?<!//)gust:(\d\S*)|tag: (\S+)", file.read_text()):
             equal("".join(tag), version, file.name)
 
 
@@ -512,6 +512,29 @@ def cozystack(image):
         replicates(workload.pods, "shop", password(objects, "shop", shown("secrets")))
 
 
+def moving_in(image):
+    """The Job of the guide fits the release beside it, and the image has its command."""
+    objects = manifest("import.yaml")
+    validate(objects)
+    spec = one(objects, "Job")["spec"]["template"]["spec"]
+    program, *args = spec["containers"][0]["command"]
+    new, _ = render(TYPED, CHART, "gust")
+    one(new, "Service", re.search(r"//(.+):4222", args[-1])[1])
+    one(render(TYPED + " service.name=nats", CHART, "gust")[0], "Service", "nats")
+    claim = one(new, "StatefulSet")["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]
+    old = [volume["persistentVolumeClaim"]["claimName"] for volume in spec["volumes"]]
+    equal([name for name in old if name.startswith(claim)], [], "old claims that the new release would take")
+    done = subprocess.run(["chroot", image, f"/usr/local/bin/{program}", *args], capture_output=True, text=True)
+    has(done.stdout + done.stderr, "/old/0")
+
+
+def readme():
+    """Each way to install has its lines."""
+    lines = re.search(r"## Install it\n.*?```(.*?)```", (ROOT / "README.md").read_text(), re.S)[1]
+    has(lines, "config/chart/gust", "manifests/cluster.yaml", "manifests/compose.yaml", "cozystack/example.yaml")
+    equal([path for path in re.findall(r"config/\S+", lines) if not (ROOT / path).exists()], [], "files that are not there")
+
+
 def official(chart, image):
     given = overlay(values(TYPED), values((CONFIG / "chart" / "official-values.yaml").read_text()))
     cluster(render(json.dumps(given), chart)[0], image)
@@ -534,6 +557,7 @@ suite.run("chart-keeps-passwords", keeps_passwords)
 suite.run("versions", versions_agree)
 suite.run("manifests", lambda: [validate(manifest(name)) for name in ("single.yaml", "cluster.yaml")])
 suite.run("probes", probes_agree)
+suite.run("readme", readme)
 suite.run("unit", unit)
 suite.run("alerts", alerts)
 files = os.environ["IMAGE_FILES"]
@@ -549,6 +573,7 @@ suite.run("chart-memory", in_memory, files)
 suite.run("chart-tls", secured, files)
 suite.run("manifest-single", streams, manifest("single.yaml"), files)
 suite.run("manifest-cluster", cluster, manifest("cluster.yaml"), files)
+suite.run("manifest-import", moving_in, files)
 suite.run("sample-cluster", cluster_sample, files)
 suite.run("cozystack", cozystack, files)
 suite.run("pods-deleted", deletions, files)
