@@ -108,6 +108,12 @@ impl Group {
         self.node.mut_store().compact(index);
     }
 
+    /// Keeps no more than [`MAX_TAIL`] for now, also for members that catch up.
+    pub fn shorten_log(&mut self) {
+        let applied = self.applied_index();
+        self.node.mut_store().shrink(MAX_TAIL, applied);
+    }
+
     /// Forgets what all members have, and what is too much.
     pub(super) fn forget(&mut self) {
         let applied = self.applied_index();
@@ -118,6 +124,8 @@ impl Group {
             let offered = match p.state {
                 ProgressState::Snapshot => Some(p.pending_snapshot),
                 ProgressState::Replicate if log.bytes() <= MAX_TAIL / 2 => None,
+                // The log is long for another one.
+                ProgressState::Replicate if p.matched >= applied => None,
                 _ => before.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
             };
             let has = p.matched.max(offered.unwrap_or(0));

@@ -28,8 +28,7 @@ use gust_raft::Ticket;
 use gust_raft::eraftpb::Message;
 use gust_storage::wal::Lsn;
 use hashbrown::HashMap;
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 mod replicas;
@@ -120,7 +119,8 @@ pub struct Engine<A> {
     /// Streams that nothing was written to and nobody wants anything of now.
     unused: HashMap<u64, Unused<A>>,
     dirty: Vec<u64>,
-    timers: BinaryHeap<Reverse<(Nanos, u64)>>,
+    /// When which stream is due; one entry for each at most.
+    pub(crate) timers: BTreeSet<(Nanos, u64)>,
     /// Streams that gave up messages or files.
     untidy: BTreeSet<u64>,
     /// Streams that other servers have as well.
@@ -152,7 +152,7 @@ impl<A: Account> Engine<A> {
             streams: HashMap::new(),
             unused: HashMap::new(),
             dirty: Vec::new(),
-            timers: BinaryHeap::new(),
+            timers: BTreeSet::new(),
             untidy: BTreeSet::new(),
             shared: BTreeSet::new(),
             awake: BTreeSet::new(),
@@ -276,16 +276,16 @@ impl<A: Account> Engine<A> {
         if !self.submission.tickets.is_empty() {
             io.out.push(Output::Log(std::mem::take(&mut self.submission)));
         }
-        match self.timers.peek() {
+        match self.timers.first() {
             _ if !self.dirty.is_empty() => Next::Again,
-            Some(Reverse((at, _))) => Next::At(*at),
+            Some((at, _)) => Next::At(*at),
             None => Next::Idle,
         }
     }
 
     /// When the next timer of a stream is due; `i64::MAX` = none.
     pub fn next_deadline(&self) -> Nanos {
-        self.timers.peek().map_or(i64::MAX, |Reverse((at, _))| *at)
+        self.timers.first().map_or(i64::MAX, |(at, _)| *at)
     }
 
     /// Whether all streams have taken in what came for them.
@@ -415,6 +415,7 @@ impl<A: Account> Engine<A> {
     fn leave_place(&mut self, io: &mut Io<'_, A>, group: u64) {
         let seat = self.streams.remove(&group);
         if let Some(mut member) = seat.and_then(|mut s| s.vacate(io)) {
+            self.timers.remove(&(member.timer, group));
             member.end(io);
             io.out.push(Output::Discard(Box::new(member)));
         }
@@ -453,11 +454,8 @@ impl<A: Account> Engine<A> {
             return;
         }
         let now = io.around.now();
-        while let Some(Reverse((at, group))) = self.timers.peek().copied() {
-            if at > now {
-                break;
-            }
-            self.timers.pop();
+        while let Some((at, group)) = self.timers.first().copied().filter(|(at, _)| *at <= now) {
+            self.timers.pop_first();
             self.give(io, group, Waiting::Timer(at));
         }
     }
@@ -486,8 +484,10 @@ impl<A: Account> Engine<A> {
                     if member.take_untidy() && self.untidy.insert(group) {
                         io.out.push(Output::Untidy);
                     }
+                    let armed = member.timer;
                     if let Some(at) = member.rearm() {
-                        self.timers.push(Reverse((at, group)));
+                        self.timers.remove(&(armed, group));
+                        self.timers.insert((at, group));
                     }
                 }
                 None => {

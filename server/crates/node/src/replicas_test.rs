@@ -13,7 +13,8 @@ use gust_jetstream::config::taker::Taker;
 use gust_jetstream::effect::{Effect, Nanos, Nobody};
 use gust_jetstream::stream::{Facts, Identity, Stream};
 use gust_raft::eraftpb::{Message, MessageType};
-use gust_raft::{Group, Restored};
+use gust_raft::group::MAX_TAIL;
+use gust_raft::{Group, Offer, Restored};
 use gust_storage::disk::hostile::HostileDisk;
 use gust_storage::store::memory::MemoryStore;
 use std::collections::VecDeque;
@@ -48,9 +49,10 @@ impl Around<Nobody> for Clock {
     }
 }
 
-/// A replica that has nothing.
+/// A replica that has nothing, and keeps messages for a day.
 fn empty(id: u64) -> Member<Nobody> {
-    let config = StreamConfig { name: "S".to_owned(), ..StreamConfig::default() };
+    let max_age = 86_400_000_000_000;
+    let config = StreamConfig { name: "S".to_owned(), max_age, ..StreamConfig::default() };
     let stream = Stream::new(Identity::default(), config, Box::new(MemoryStore::new()));
     let group = Group::member(settings(GROUP, id, vec![1, 2, 3]), Restored::default());
     Member::new(stream, group.unwrap(), Arc::new(Nobody), false).among_others(None)
@@ -450,4 +452,37 @@ fn an_entry_grows_behind_one_without_a_quorum_but_not_for_ever() {
     three.visit(1, |_| {});
     assert_eq!(three.member(1).group.last_index(), before + 2);
     assert_eq!(three.member(1).stream.unlogged(), 0);
+}
+
+#[test]
+fn short_waits_leave_no_timers_behind() {
+    let mut three = Three::new();
+    for _ in 0..50 {
+        three.publish(1, "a");
+        three.clock.0 = three.engines[0].next_deadline();
+        three.visit(1, |_| {});
+    }
+    assert_eq!(three.member(1).stream.state().msgs, 50);
+    assert_eq!(three.engines[0].timers.len(), 1, "that of the oldest message");
+}
+
+#[test]
+fn logs_for_replicas_that_catch_up_have_a_common_limit() {
+    let (mut three, large) = (Three::new(), &*"x".repeat(1 << 20).leak());
+    three.loses = |m| m.to == 3 && m.msg_type() != MessageType::MsgHeartbeat;
+    (0..6).for_each(|_| three.publish(1, large));
+    three.visit(1, |m| {
+        let ((index, term), members) = (m.stream.applied(), m.group.members().clone());
+        m.group.report_unreachable(3);
+        m.group.offer(Offer { index, term, members, data: Bytes::new() });
+        m.group.wake();
+    });
+    (0..6).for_each(|_| three.publish(1, large));
+    let mut held_within = |bytes| {
+        let io = &mut Io { around: &three.clock, out: &mut Outputs::default() };
+        three.engines[0].limit_logs(io, bytes);
+        three.member(1).group.memory()
+    };
+    assert!(held_within(2 * MAX_TAIL) > MAX_TAIL);
+    assert!(held_within(MAX_TAIL) <= MAX_TAIL);
 }

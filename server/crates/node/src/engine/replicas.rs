@@ -10,6 +10,7 @@ use crate::servers::Servers;
 use crate::unused::Unused;
 use gust_jetstream::registry::{count_of, server_of};
 use gust_raft::eraftpb::Message;
+use gust_raft::group::{MAX_COPIED, MAX_TAIL};
 use std::sync::Arc;
 
 /// So many messages are kept for streams that are not known yet,
@@ -23,6 +24,9 @@ const SECOND: u64 = 10;
 const LOOK: u64 = 10;
 /// Streams that are scrubbed side by side, where their blocks are small.
 const SCRUBBING: usize = 32;
+/// Bytes of log that the leaders of an engine keep together for replicas which catch up. Else one
+/// slow server would take the memory of the others.
+const CATCHING_UP: usize = 2 * MAX_COPIED;
 
 impl<A: Account> Engine<A> {
     /// The raft group of a stream that is not away, or of the registry: for the simulator's judge.
@@ -145,6 +149,7 @@ impl<A: Account> Engine<A> {
                 resigning -= usize::from(resigning > 0 && member.resign());
             });
         }
+        self.limit_logs(io, CATCHING_UP);
         self.ticks += 1;
         if self.ticks.is_multiple_of(SECOND) {
             self.look_up(io, self.ticks / SECOND % LOOK);
@@ -154,6 +159,20 @@ impl<A: Account> Engine<A> {
             *left -= 1;
             *left > 0
         });
+    }
+
+    /// Keeps long logs within `bytes`. The longest stay: their replicas have come furthest, and
+    /// the others are copied again behind them.
+    pub(crate) fn limit_logs(&mut self, io: &mut Io<'_, A>, mut bytes: usize) {
+        let logs = self.awake.iter().filter_map(|g| Some((self.get(*g)?.group.memory(), *g)));
+        let mut long: Vec<_> = logs.filter(|(held, _)| *held > MAX_TAIL).collect();
+        long.sort_unstable();
+        for (held, group) in long.into_iter().rev() {
+            match bytes.checked_sub(held) {
+                Some(left) => bytes = left,
+                None => self.with_idle(io, group, |member, _| member.group.shorten_log()),
+            }
+        }
     }
 
     /// Looks at a part of the dormant groups: at many at once, so that their heartbeats share

@@ -64,7 +64,8 @@ pub struct Member<A> {
     reads: Option<Box<reads::Reads>>,
     /// Traced messages whose fate is not known yet.
     traced: HashMap<Token, Box<dyn Telling>>,
-    timer: i64,
+    /// When its entry among the timers of its engine is due; `i64::MAX`: it has none.
+    pub(crate) timer: i64,
     booked: i64,
     /// Under which limits that is booked.
     booked_in: Tier,
