@@ -303,6 +303,10 @@ pub fn hand_over(server: &Arc<Server>, streams: Recovered) {
             Duration::from_nanos(behind as u64)
         );
     }
+    // Before the shards get their streams: at a reload clients are there already.
+    if js.assets.servers().len() > 1 {
+        shell::set_probation(server, &js, true);
+    }
     shell::send(server, shell::shard_of(server, META_GROUP), Input::Meta(meta));
     let mut leading = Vec::new();
     leading.extend(unused.into_iter().map(|stream| shell::begin(server, stream)));

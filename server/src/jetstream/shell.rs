@@ -169,14 +169,25 @@ impl RaftBatch {
     /// Adds a message for `group`.
     pub fn add(&mut self, server: &Server, group: u64, message: eraftpb::Message) {
         self.0.resize_with(server.shard_count(), Vec::new);
-        self.0[shard_of(server, group)].push((group, message));
+        let list = &mut self.0[shard_of(server, group)];
+        if list.len() == 1 {
+            // Messages are large: growing step by step would copy them again and again.
+            list.reserve(32);
+        }
+        list.push((group, message));
     }
 
     /// Hands all of them to their shards.
     pub fn send(&mut self, server: &Server) {
         for (shard, messages) in self.0.iter_mut().enumerate().filter(|(_, m)| !m.is_empty()) {
             let messages = std::mem::take(messages).into_iter();
-            let take = |s: &Shard| messages.for_each(|(group, m)| s.input(Input::Raft(group, m)));
+            let take = |s: &Shard| {
+                s.step(|engine, io| {
+                    messages.for_each(|(to, m)| engine.input(io, Input::Raft(to, m)))
+                });
+                s.execute();
+                s.schedule();
+            };
             server.shard(shard).send_one(Mail::Call(Box::new(take)));
         }
     }
@@ -191,6 +202,16 @@ pub fn shard_of(server: &Server, group: u64) -> usize {
 /// it is dropped if the change is not made, or only a restart can tell.
 pub fn change(server: &Server, change: AssetChange, then: impl FnOnce() + Send + 'static) {
     send(server, shard_of(server, META_GROUP), Input::Change(change, Box::new(then)));
+}
+
+/// Begins or ends the time in which streams with one replica wait (`watch/probation.rs`).
+pub fn set_probation(server: &Server, js: &JetStream, is_on: bool) {
+    let Some(cluster) = &js.cluster else { return };
+    for shard in 0..server.shard_count() {
+        server.shard(shard).send_one(Mail::Call(Box::new(move |s| s.hold_back(is_on))));
+    }
+    cluster.admission.suspected.lock().take();
+    cluster.admission.on_probation.store(is_on, Relaxed);
 }
 
 /// Hands a stream to its shard; says when it is ready for publishes.
@@ -314,10 +335,17 @@ impl Shard {
     }
 
     /// Gives something to the streams here and does what follows from it.
-    pub fn input(&self, input: Input<AccountState>) {
-        // One that comes when JetStream is off goes nowhere.
-        if matches!(input, Input::Add(_)) && self.server.jetstream.look().is_none() {
-            return;
+    pub fn input(&self, mut input: Input<AccountState>) {
+        if let Input::Add(member) = &mut input {
+            // One that comes when JetStream is off goes nowhere.
+            if self.server.jetstream.look().is_none() {
+                return;
+            }
+            if self.streams.held.borrow().is_some()
+                && self.account_if_alone(member.group_id()).is_some()
+            {
+                self.step(|_, io| member.suspend(io, true));
+            }
         }
         self.step(|engine, io| engine.input(io, input));
         self.execute();

@@ -39,9 +39,6 @@ struct Latest(Mutex<Option<Status>>);
 
 /// Begins to watch, unless that has begun or there are neither streams nor other servers.
 pub fn start(server: &Arc<Server>) {
-    if let Some(js) = server.jetstream.get() {
-        probation::begin(server, &js);
-    }
     server.routes.stir();
     let is_needed = server.routes.is_on || server.options.load().jetstream.enabled;
     if !is_needed || server.routes.watcher.get().is_some() {

@@ -4,7 +4,7 @@
 //! If none does it is refused, reads too: nothing in a volume's snapshot tells it from the store
 //! itself. A server that was taken once serves until it stops, also as the last one left.
 
-use crate::jetstream::JetStream;
+use crate::jetstream::{JetStream, shell};
 use crate::server::Server;
 use crate::shard::mailbox::Mail;
 use gust_cluster::doctor::{Fault, Finding};
@@ -13,13 +13,6 @@ use std::time::{Duration, Instant};
 
 /// How long messages wait for a leader.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// To be called before clients and other servers are let in.
-pub(super) fn begin(server: &Server, js: &JetStream) {
-    if js.assets.servers().len() > 1 {
-        set(server, js, true);
-    }
-}
 
 /// Since when it lasts.
 #[derive(Default)]
@@ -62,7 +55,7 @@ impl Probation {
             return true;
         }
         self.0 = None;
-        set(server, js, false);
+        shell::set_probation(server, js, false);
         false
     }
 }
@@ -78,13 +71,4 @@ fn refuse(server: &Server, js: &JetStream, why: &Finding) {
             server.shard(shard).send_one(Mail::Call(Box::new(|s| s.hold_back(true))));
         }
     }
-}
-
-fn set(server: &Server, js: &JetStream, is_on: bool) {
-    let Some(cluster) = &js.cluster else { return };
-    for shard in 0..server.shard_count() {
-        server.shard(shard).send_one(Mail::Call(Box::new(move |s| s.hold_back(is_on))));
-    }
-    cluster.admission.suspected.lock().take();
-    cluster.admission.on_probation.store(is_on, Relaxed);
 }
