@@ -39,7 +39,7 @@ impl<'a> Run<'a> {
     /// As [`Shard::deliver`] for each. Returns the highest fill of a receiver's queue, in bytes.
     pub fn deliver(&self, all: &[Parts<'a>]) -> usize {
         let Run { shard, account, found, origin, .. } = *self;
-        if all.len() < SHORTEST || !found.is_local() || self.serves_a_client_twice() {
+        if all.len() < SHORTEST || !found.is_local() || self.may_serve_a_client_twice(all.len()) {
             let one = |m| shard.deliver(account, found, &self.message(m), origin, b"").fullest;
             return all.iter().map(one).max().unwrap_or(0);
         }
@@ -58,11 +58,17 @@ impl<'a> Run<'a> {
     }
 
     /// Whether a client may get a message twice: it expects both copies before the next message.
-    fn serves_a_client_twice(&self) -> bool {
+    /// With large queue groups finding out would take longer than delivering the `messages`.
+    fn may_serve_a_client_twice(&self, messages: usize) -> bool {
         let MatchResult { plain, queues, .. } = self.found;
         let all = plain.iter().chain(queues.iter().flat_map(|group| &group.members));
-        plain.len() + queues.len() > 1 && {
-            let mut seen = hashbrown::HashSet::with_capacity(self.found.fanout());
+        let copies = plain.len() + queues.len();
+        if copies <= 1 {
+            return false;
+        }
+        let receivers = plain.len() + queues.iter().map(|g| g.members.len()).sum::<usize>();
+        receivers > copies * messages || {
+            let mut seen = hashbrown::HashSet::with_capacity(receivers);
             all.filter_map(|sub| sub.client()).any(|client| !seen.insert(client.cid))
         }
     }
