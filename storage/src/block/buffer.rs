@@ -51,10 +51,17 @@ impl RecordBuffer {
 
     /// Copies `record` in and returns its offset.
     pub fn push(&mut self, record: &[u8]) -> u32 {
+        self.push_from(record, None)
+    }
+
+    /// The same, but a large record that is a part of `whole` stays where it is.
+    #[inline]
+    pub fn push_from(&mut self, record: &[u8], whole: Option<&Bytes>) -> u32 {
         let at = self.len() as u32;
         if record.len() >= LARGE {
             self.freeze();
-            self.chunks.push((at, Bytes::copy_from_slice(record)));
+            let shared = whole.map(|whole| whole.slice_ref(record));
+            self.chunks.push((at, shared.unwrap_or_else(|| Bytes::copy_from_slice(record))));
             self.tail = BytesMut::new();
             self.tail_start = at + record.len() as u32;
             self.region_start = self.tail_start;

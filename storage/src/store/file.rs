@@ -204,9 +204,21 @@ impl StreamStore for FileStore {
         StoreState { lost_msgs: self.lost_msgs, lost_bytes: self.lost_bytes, ..query::state(self) }
     }
 
+    fn last_seq(&self) -> u64 {
+        self.core.last_seq
+    }
+
     fn append(&mut self, msg: &MessageView<'_>, record: &[u8]) -> Result<(), StoreError> {
-        debug_assert!(msg.seq > self.core.last_seq, "sequences only grow");
-        self.append_record(msg, record)
+        self.append_record(msg, record, None)
+    }
+
+    fn append_from(
+        &mut self,
+        msg: &MessageView<'_>,
+        record: &[u8],
+        entry: &Bytes,
+    ) -> Result<(), StoreError> {
+        self.append_record(msg, record, Some(entry))
     }
 
     fn skip_to(&mut self, seq: u64, ts: i64) -> Result<(), StoreError> {

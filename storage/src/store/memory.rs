@@ -295,6 +295,10 @@ impl StreamStore for MemoryStore {
         query::state(self)
     }
 
+    fn last_seq(&self) -> u64 {
+        self.core.last_seq
+    }
+
     fn append(&mut self, msg: &MessageView<'_>, record: &[u8]) -> Result<(), StoreError> {
         let seq = msg.seq;
         debug_assert!(seq > self.core.last_seq, "sequences only grow");

@@ -218,10 +218,24 @@ pub trait StreamStore: Send {
     /// Totals; O(1).
     fn state(&self) -> StoreState;
 
+    /// [`StoreState::last_seq`] alone, which never has to read the first message.
+    fn last_seq(&self) -> u64;
+
     /// Appends a message. `record` is the encoded record of `msg`
     /// ([`crate::record`]); the store keeps or copies these bytes as they are.
     /// `msg.seq` must be above `last_seq`; a gap becomes interior deletes.
     fn append(&mut self, msg: &MessageView<'_>, record: &[u8]) -> Result<(), StoreError>;
+
+    /// As [`StreamStore::append`] for a record that lies in `entry`. A store that soon writes it
+    /// out may keep the entry until then, instead of a copy.
+    fn append_from(
+        &mut self,
+        msg: &MessageView<'_>,
+        record: &[u8],
+        _entry: &Bytes,
+    ) -> Result<(), StoreError> {
+        self.append(msg, record)
+    }
 
     /// Moves `last_seq` to `seq` (> current) without storing anything, e.g. for
     /// an interest stream without interest or a mirror's gap. If the stream is

@@ -139,7 +139,9 @@ impl Oracle {
         self.frames += 1;
         let (facts, mut fx) = (Facts::default(), Vec::new());
         let mut cx = Cx { now: 0, random: 0, facts: &facts, interest: &Nobody, fx: &mut fx };
-        self.copy.apply(self.frames, 1, raw, &mut cx).map_err(|e| e.to_string())?;
+        self.copy
+            .apply(self.frames, 1, &raw.to_vec().into(), &mut cx)
+            .map_err(|e| e.to_string())?;
         match change {
             Change::Purge { .. } => self.purges.push_back(self.naive.purged),
             Change::Gone { name, .. } => {

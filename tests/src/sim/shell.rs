@@ -177,6 +177,8 @@ pub struct Shell {
     results: (Arc<Sender<Done>>, Receiver<Done>),
     /// Why this node acknowledges nothing any more.
     pub fenced: Option<String>,
+    /// Streams in whose checkpoint a sync failed: the disk may have dropped pages of theirs.
+    pub unsynced: Vec<u64>,
     /// Damage found at the start that cost nothing.
     pub blemishes: Vec<String>,
     /// Where the start found the log to end.
@@ -239,6 +241,7 @@ impl Shell {
             lines: VecDeque::new(),
             results: (Arc::new(sender), receiver),
             fenced: None,
+            unsynced: Vec::new(),
             blemishes,
             found_end: report.end_lsn,
             rng: RefCell::new(rng),
@@ -494,7 +497,14 @@ impl Shell {
     fn work_on(&mut self, at: usize, now: i64) -> bool {
         let Some(work) = self.work.remove(at) else { return false };
         match work {
-            Work::Job(group, job) => self.work.push_back(Work::Done(group, Box::new(job.run()))),
+            Work::Job(group, job) => {
+                let done = job.run();
+                if matches!(&done, JobDone::Checkpoint(Err(e), _) if e.to_string().contains("(injected)"))
+                {
+                    self.unsynced.push(group);
+                }
+                self.work.push_back(Work::Done(group, Box::new(done)));
+            }
             Work::Done(group, done) => self.send(group, Input::Done(group, *done)),
             Work::Away(shard, trip) => {
                 self.inbox[shard].push_back(Input::Back(Box::new(trip.run(now))));

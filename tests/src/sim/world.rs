@@ -10,7 +10,6 @@ use super::rng::Rng;
 use super::shell::{Event, Shell};
 use super::trace::Trace;
 use gust_jetstream::consumer::AckSubject;
-use gust_jetstream::stream::Stream;
 use gust_node::Room;
 use gust_node::assets::Asset;
 use gust_node::mistake::Mistake;
@@ -302,13 +301,6 @@ impl World {
         self.node = None;
     }
 
-    /// Why a stream stopped, if one did.
-    fn stopped(&self) -> Option<String> {
-        let node = self.node.as_ref()?;
-        let streams = self.streams.keys().filter_map(|group| node.stream(*group));
-        streams.filter_map(Stream::poisoned).next().map(str::to_owned)
-    }
-
     /// Whether a start may fail like this: a stream's first files need room.
     fn excuses(&self, why: &str) -> bool {
         let full = why.contains("no storage space") || why.contains("no space left");
@@ -534,10 +526,7 @@ impl World {
         if let Some(why) = node.fenced.clone() {
             self.trace.log(format_args!("fenced: {why}"));
             self.hear_of_it()?;
-        } else if let Some(why) = self.stopped() {
-            // Not even a full disk is a reason: the log has it all.
-            return Err(why);
-        } else {
+        } else if !self.has_stopped_stream()? {
             return Ok(());
         }
         // The operator makes room and restarts it, or the machine goes down.

@@ -577,7 +577,9 @@ impl Found {
             (self.stream.state().last_ts, self.stream.config().mirror.is_some());
         let (facts, mut fx) = (Facts::default(), Vec::new());
         let mut cx = Cx { now, random: 0, facts: &facts, interest: &Nobody, fx: &mut fx };
-        if let Err(e) = self.stream.apply(entry.index, entry.term, &entry.data, &mut cx) {
+        // Not a part of what was read of the log: each stream could keep another one.
+        let data = bytes::Bytes::copy_from_slice(&entry.data);
+        if let Err(e) = self.stream.apply(entry.index, entry.term, &data, &mut cx) {
             tracing::error!("JetStream: {e}");
         }
         let last = self.stream.state().last_ts;

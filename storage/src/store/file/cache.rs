@@ -57,6 +57,8 @@ pub(super) struct Cache {
     mark: u64,
     /// A page was asked for since then.
     pages_used: bool,
+    /// Bytes of pages that were written since the last read here; `None`: more than fit.
+    unread: Option<usize>,
 }
 
 impl Cache {
@@ -71,7 +73,25 @@ impl Cache {
             clock: 0,
             mark: 0,
             pages_used: false,
+            unread: None,
         }
+    }
+
+    /// Somebody reads what was just appended.
+    pub fn note_fresh_read(&mut self) {
+        self.unread = Some(0);
+    }
+
+    /// Whether a page of `size` bytes that was just written is worth keeping. Else each
+    /// replica that nobody reads would hold a full cache for nothing.
+    pub fn wants_written(&mut self, size: usize) -> bool {
+        let Some(unread) = self.unread else { return false };
+        self.unread = (unread <= self.page_limit).then_some(unread + size);
+        if self.unread.is_none() {
+            self.pages.clear();
+            self.page_bytes = 0;
+        }
+        self.unread.is_some()
     }
 
     /// The record of `seq` of a block, if its page is here.
@@ -79,7 +99,7 @@ impl Cache {
         let holds =
             |p: &Arc<Page>| p.block_id == block_id && p.first_seq <= seq && seq <= p.last_seq;
         let at = self.pages.iter().rposition(holds)?;
-        self.pages_used = true;
+        (self.pages_used, self.unread) = (true, self.unread.and(Some(0)));
         if at + 1 != self.pages.len()
             && let Some(page) = self.pages.remove(at)
         {

@@ -49,6 +49,7 @@ impl FileStore {
             && at >= self.tail.first_slot
         {
             let slot = map.slots[at].slot;
+            self.cache.borrow_mut().note_fresh_read();
             let got = self.tail.buffer.borrow_mut().get(slot.at - self.tail.body_at, slot.size());
             return got.ok_or_else(|| self.missing(seq));
         }

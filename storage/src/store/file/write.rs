@@ -9,7 +9,7 @@ use crate::block::footer::{HAS_HEADERS, Slot};
 use crate::block::page::{PAGE_HEADER, put_deletes};
 use crate::index::core::Formula;
 use crate::record::MessageView;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 
 /// Bytes of pages after which a block ends whatever the rule says: offsets have 32 bits,
@@ -21,8 +21,10 @@ impl FileStore {
         &mut self,
         msg: &MessageView<'_>,
         record: &[u8],
+        entry: Option<&Bytes>,
     ) -> Result<(), StoreError> {
         let seq = msg.seq;
+        debug_assert!(seq > self.core.last_seq, "sequences only grow");
         // Everything that can fail comes before anything changes.
         if !self.core.subjects.get_mut().admits(self.core.first_seq, seq) {
             return Err(span_error());
@@ -40,7 +42,7 @@ impl FileStore {
         let bytes = Formula::File.of(msg);
         let Some(block) = self.blocks.back_mut() else { return Ok(()) };
         if let Map::Open(map) = &mut block.map {
-            let at = self.tail.body_at + self.tail.buffer.get_mut().push(record);
+            let at = self.tail.body_at + self.tail.buffer.get_mut().push_from(record, entry);
             let headers = if msg.headers.is_empty() { 0 } else { HAS_HEADERS };
             let rel = (seq - block.first) as u32;
             let slot = Slot { rel, at, len: record.len() as u32 | headers, prev };
@@ -48,6 +50,9 @@ impl FileStore {
             block.last = seq;
             block.live += 1;
             block.live_bytes += bytes;
+        }
+        if self.core.msgs == 0 {
+            self.first_ts.set((seq, msg.ts));
         }
         self.core.appended(seq, msg.ts, bytes);
         Ok(())
@@ -156,22 +161,19 @@ impl FileStore {
         self.last_written = self.core.last_seq;
         let (id, last) = (block.id, block.last);
         let Map::Open(map) = &block.map else { return Ok(()) };
-        let entries = map.slots[self.tail.first_slot..]
-            .iter()
-            .map(|s| {
-                let seq = block.first + u64::from(s.slot.rel);
-                ((seq - first) as u32, s.slot.at - self.tail.body_at, s.slot.size() as u32)
-            })
-            .collect();
         let room = if messages * 2 > self.options.page_size as usize { messages } else { 0 };
         let fresh = RecordBuffer::with_room(room, self.options.page_size as usize);
         let full = std::mem::replace(&mut self.tail, Tail::new(fresh));
-        if count > 0 {
+        if count > 0 && self.cache.get_mut().wants_written(messages) {
+            let entry = |s: &OpenSlot| {
+                let seq = block.first + u64::from(s.slot.rel);
+                ((seq - first) as u32, s.slot.at - full.body_at, s.slot.size() as u32)
+            };
             self.cache.get_mut().put_page(Arc::new(Page {
                 block_id: id,
                 first_seq: first,
                 last_seq: last,
-                entries,
+                entries: map.slots[full.first_slot..].iter().map(entry).collect(),
                 size: messages,
                 parts: full.buffer.into_inner().into_parts(),
             }));

@@ -1,5 +1,5 @@
 //! Replicas cut their blocks at the same sequences and give them the same hash, whatever
-//! else happens to each.
+//! else happens to each. What is written stays in memory no longer than it is of use.
 
 use super::super::memory::MemoryStore;
 use super::super::model::{Action, Model, Msg, Rng};
@@ -8,6 +8,9 @@ use super::blocks::{Block, Map};
 use super::{FileOptions, FileStore};
 use crate::disk::hostile::HostileDisk;
 use crate::encryption::with_key;
+use crate::record::{MessageView, put_message};
+use crate::store::StreamStore;
+use bytes::{Bytes, BytesMut};
 use std::sync::Arc;
 
 /// A store that is given a log.
@@ -159,4 +162,33 @@ fn after_a_cut_of_its_own_a_replica_cuts_like_the_others() {
         assert_ne!(got, want, "{event:?} changed nothing");
         assert_eq!(got[got.len() - 8..], want[want.len() - 8..], "{event:?}");
     }
+}
+
+/// Appends so many messages of 10 KiB, each from an entry of its own; returns the last entry.
+fn append_large(store: &mut FileStore, messages: u64) -> Bytes {
+    let mut entry = Bytes::new();
+    for _ in 0..messages {
+        let (seq, payload) = (store.last_seq() + 1, &[7; 10 << 10]);
+        let message = MessageView { seq, ts: 1, subject: b"s", headers: b"", payload };
+        let mut record = BytesMut::new();
+        put_message(&mut record, &message);
+        entry = record.freeze();
+        store.append_from(&message, &entry, &entry).unwrap();
+    }
+    entry
+}
+
+#[test]
+fn written_pages_stay_in_memory_only_while_somebody_reads_behind_the_writer() {
+    let options = FileOptions { page_size: 16 << 10, page_cache: 64 << 10, ..<_>::default() };
+    let mut store = FileStore::open(Arc::new(HostileDisk::new(1)), "s", options).unwrap().0;
+    let cached = |store: &FileStore| store.cache.borrow().memory();
+    let entry = append_large(&mut store, 3);
+    assert_eq!((store.state().first_ts, cached(&store)), (1, 0));
+    let last = store.load(3).unwrap().unwrap();
+    assert!(entry.as_ptr_range().contains(&last.payload.as_ptr()), "a large record is not copied");
+    append_large(&mut store, 3);
+    assert!(cached(&store) > 0);
+    append_large(&mut store, 10);
+    assert_eq!(cached(&store), 0);
 }

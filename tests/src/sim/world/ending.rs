@@ -30,6 +30,17 @@ impl World {
         Err("the node does not come to rest".into())
     }
 
+    /// Whether a stream has stopped. Its only excuse is that it cannot read what a failed sync has
+    /// dropped, which a restart brings back; not even a full disk is one, for the log has it all.
+    pub(super) fn has_stopped_stream(&self) -> Result<bool, String> {
+        let Some(node) = &self.node else { return Ok(false) };
+        let why = |group: &u64| Some((*group, node.stream(*group)?.poisoned()?));
+        self.streams.keys().filter_map(why).try_fold(false, |_, (group, why)| {
+            let is_excused = node.unsynced.contains(&group) && why.contains("is damaged");
+            if is_excused { Ok(true) } else { Err(why.to_owned()) }
+        })
+    }
+
     /// The log failed: nobody may wait for what will not come.
     pub(super) fn hear_of_it(&mut self) -> Result<(), String> {
         let settled = self.settle();

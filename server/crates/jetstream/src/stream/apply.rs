@@ -15,6 +15,9 @@ use gust_storage::record::{MessageView, frames};
 use gust_storage::store::{Filter, StoreError};
 use std::sync::Arc;
 
+/// The bytes of a frame, and the entry in which they lie.
+type Record<'a> = (&'a [u8], &'a Bytes);
+
 /// Why a change could not be applied; becomes an [`ApplyError`].
 #[derive(Debug)]
 pub(super) enum Fault {
@@ -31,14 +34,14 @@ impl From<StoreError> for Fault {
 impl Stream {
     /// Applies a committed entry. Entries at or below the applied index are
     /// ignored, so a log may be replayed from any earlier place. `data` was
-    /// verified when it was read or received.
+    /// verified when it was read or received; the store may keep it for a while.
     ///
     /// An error poisons the stream: it stops here, at the last applied index.
     pub fn apply(
         &mut self,
         index: u64,
         term: u64,
-        data: &[u8],
+        data: &Bytes,
         cx: &mut Cx<'_>,
     ) -> Result<(), ApplyError> {
         if let Some(why) = &self.poisoned {
@@ -79,14 +82,16 @@ impl Stream {
         self.poison(why);
     }
 
-    fn apply_frames(&mut self, data: &[u8], cx: &mut Cx<'_>) -> Result<(), Fault> {
+    fn apply_frames(&mut self, data: &Bytes, cx: &mut Cx<'_>) -> Result<(), Fault> {
         let mut rules = self.rules.clone();
         for frame in frames(data, false) {
             let frame = frame.map_err(|e| Fault::Log(e.to_string()))?;
             match Change::read(&frame).map_err(|e| Fault::Log(e.to_string()))? {
-                Change::Message(m) => self.apply_message(&rules, &m, Some(frame.raw), cx)?,
+                Change::Message(m) => {
+                    self.apply_message(&rules, &m, Some((frame.raw, data)), cx)?
+                }
                 change => {
-                    self.apply_change(&rules, change, frame.raw, cx)?;
+                    self.apply_change(&rules, change, (frame.raw, data), cx)?;
                     rules = self.rules.clone();
                 }
             }
@@ -115,7 +120,7 @@ impl Stream {
         &mut self,
         rules: &Rules,
         change: Change<'_>,
-        raw: &[u8],
+        raw: Record<'_>,
         cx: &mut Cx<'_>,
     ) -> Result<(), Fault> {
         match change {
@@ -178,10 +183,10 @@ impl Stream {
         &mut self,
         rules: &Rules,
         m: &MessageView<'_>,
-        record: Option<&[u8]>,
+        record: Option<Record<'_>>,
         cx: &mut Cx<'_>,
     ) -> Result<(), Fault> {
-        let last = self.store.state().last_seq;
+        let last = self.store.last_seq();
         if m.seq <= last {
             return Err(Fault::Log(format!("message {} comes after message {last}", m.seq)));
         }
@@ -193,7 +198,7 @@ impl Stream {
             false => None,
         };
         match record {
-            Some(record) => self.store.append(m, record)?,
+            Some((record, entry)) => self.store.append_from(m, record, entry)?,
             None => self.store.skip_to(m.seq, m.ts)?,
         }
         self.message_applied(m.seq);

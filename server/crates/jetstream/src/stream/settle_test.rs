@@ -117,7 +117,7 @@ fn publishers_are_told_when_the_stream_stops_at_their_message() {
     let mut b = Bench::new("");
     b.send("S.a", &[], "1");
     b.send("S.a", &[], "2");
-    b.call(|s, cx| s.apply(1, 1, b"what no stream has logged", cx)).unwrap_err();
+    b.call(|s, cx| s.apply(1, 1, &"what no stream has logged".into(), cx)).unwrap_err();
     let answers = b.answers();
     assert_eq!(answers.len(), 2);
     assert!(

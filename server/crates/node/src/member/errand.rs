@@ -207,7 +207,7 @@ impl Applied {
         let mut done = Applied::default();
         for c in committed {
             // Changes of members are none of the stream's.
-            let data = if c.kind == EntryKind::Normal { &c.data[..] } else { b"" };
+            let data = if c.kind == EntryKind::Normal { &c.data } else { &Bytes::new() };
             if done.failed.is_none() {
                 done.failed = stream.apply(c.index, c.term, data, cx).err();
             }
