@@ -12,7 +12,7 @@
 //! n × 8), then what the leader said of how to fetch the state.
 
 use crate::write::EntryKind;
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use raft_proto::eraftpb::{
     ConfState, Entry, Message, MessageType, Snapshot, SnapshotMetadata as Covered,
 };
@@ -45,8 +45,15 @@ pub enum CodecError {
     Snapshot,
 }
 
+/// Whether `message` travels with the logs, and not with votes and heartbeats, which it may
+/// overtake. Answers to appends do: then they arrive on the thread that waits for them.
+pub fn is_of_log(message: &Message) -> bool {
+    use MessageType::{MsgAppend, MsgAppendResponse, MsgSnapshot};
+    matches!(message.msg_type(), MsgAppend | MsgAppendResponse | MsgSnapshot)
+}
+
 /// Appends `message` to `out`.
-pub fn encode(message: &Message, out: &mut BytesMut) {
+pub fn encode(message: &Message, out: &mut Vec<u8>) {
     let offered = message.snapshot.as_ref().map(|s| (s.get_metadata(), covered(s)));
     let entries = if offered.is_some() { 1 } else { message.entries.len() };
     // Contexts are raft's own words and the numbers of reads.
@@ -80,7 +87,7 @@ pub fn encode(message: &Message, out: &mut BytesMut) {
     }
 }
 
-fn put_entry(out: &mut BytesMut, term: u64, index: u64, kind: EntryKind, data: &[u8]) {
+fn put_entry(out: &mut Vec<u8>, term: u64, index: u64, kind: EntryKind, data: &[u8]) {
     // One copy for the head: pushing field by field costs a capacity check each.
     let mut head = [0u8; ENTRY];
     head[..8].copy_from_slice(&term.to_le_bytes());
@@ -107,9 +114,9 @@ fn covered(snapshot: &Snapshot) -> Vec<u8> {
     out
 }
 
-/// The message that `frame` is. Payloads are slices of it. Nothing is allocated for a
-/// length before that many bytes are seen to be there.
-pub fn decode(mut frame: Bytes) -> Result<Message, CodecError> {
+/// The message that `frame` is. Each payload is a copy, for the log keeps them long. Nothing is
+/// allocated for a length before that many bytes are seen to be there.
+pub fn decode(mut frame: &[u8]) -> Result<Message, CodecError> {
     if frame.len() < HEAD {
         return Err(CodecError::Short("head"));
     }
@@ -137,7 +144,7 @@ pub fn decode(mut frame: Bytes) -> Result<Message, CodecError> {
     if frame.len() < context {
         return Err(CodecError::Short("context"));
     }
-    message.context = frame.split_to(context);
+    message.context = copy(&mut frame, context);
     if frame.len() / ENTRY < entries {
         return Err(CodecError::Short("entries"));
     }
@@ -154,7 +161,12 @@ pub fn decode(mut frame: Bytes) -> Result<Message, CodecError> {
     Ok(message)
 }
 
-fn entry(frame: &mut Bytes) -> Result<Entry, CodecError> {
+/// Takes `len` bytes, which are there.
+fn copy(frame: &mut &[u8], len: usize) -> Bytes {
+    Bytes::copy_from_slice(frame.split_off(..len).unwrap_or_default())
+}
+
+fn entry(frame: &mut &[u8]) -> Result<Entry, CodecError> {
     if frame.len() < ENTRY {
         return Err(CodecError::Short("entries"));
     }
@@ -163,7 +175,7 @@ fn entry(frame: &mut Bytes) -> Result<Entry, CodecError> {
     if frame.len() < len {
         return Err(CodecError::Short("entries"));
     }
-    let data = frame.split_to(len);
+    let data = copy(frame, len);
     match EntryKind::from_u8(kind) {
         Some(_) => Ok(Entry { entry_type: i32::from(kind), term, index, data, ..Entry::default() }),
         None => Err(CodecError::Unknown { what: "an entry of type", number: kind }),

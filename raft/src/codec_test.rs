@@ -1,13 +1,14 @@
-//! Tests of messages as bytes: the layout, that nothing gets lost or copied, and that
+//! Tests of messages as bytes: the layout, that nothing gets lost, and that
 //! no bytes of a peer do harm.
 
 use super::*;
+use bytes::BytesMut;
 use proptest::prelude::*;
 
 fn encoded(message: &Message) -> Bytes {
-    let mut out = BytesMut::new();
+    let mut out = Vec::new();
     encode(message, &mut out);
-    out.freeze()
+    out.into()
 }
 
 fn offer() -> Message {
@@ -65,33 +66,21 @@ fn the_layout_is_what_other_versions_read() {
     want.extend_from_slice(b"data");
     let got = encoded(&message);
     assert_eq!(&got[..], &want[..]);
-    assert_eq!(decode(got), Ok(message));
+    assert_eq!(decode(&got), Ok(message));
 }
 
 #[test]
 fn a_snapshot_keeps_index_term_members_and_data() {
     let frame = encoded(&offer());
-    assert_eq!(decode(frame.clone()), Ok(offer()));
+    assert_eq!(decode(&frame), Ok(offer()));
     for len in 0..frame.len() - b"view".len() {
-        assert!(decode(frame.slice(..len)).is_err(), "cut after {len} bytes");
+        assert!(decode(&frame.slice(..len)).is_err(), "cut after {len} bytes");
     }
     let mut nothing = offer();
     nothing.mut_snapshot().mut_metadata().index = 0;
-    assert_eq!(decode(encoded(&nothing)), Err(CodecError::Snapshot));
+    assert_eq!(decode(&encoded(&nothing)), Err(CodecError::Snapshot));
     nothing.snapshot = None;
-    assert_eq!(decode(encoded(&nothing)), Err(CodecError::Snapshot));
-}
-
-#[test]
-fn payloads_are_slices_of_the_frame() {
-    let data = Bytes::from(vec![7u8; 1000]);
-    let entries = vec![Entry { index: 1, data, ..Entry::default() }];
-    let message =
-        Message { msg_type: MessageType::MsgAppend as i32, entries, ..Message::default() };
-    let frame = encoded(&message);
-    let within = frame.as_ptr_range();
-    let got = decode(frame.clone()).unwrap();
-    assert!(within.contains(&got.entries[0].data.as_ptr()));
+    assert_eq!(decode(&encoded(&nothing)), Err(CodecError::Snapshot));
 }
 
 #[test]
@@ -102,15 +91,15 @@ fn lengths_are_checked_before_memory_is_taken_for_them() {
         frame[4..8].copy_from_slice(&entries.to_le_bytes());
         frame
     };
-    assert_eq!(decode(head(0, u32::MAX).freeze()), Err(CodecError::Short("entries")));
-    assert_eq!(decode(head(u16::MAX, 0).freeze()), Err(CodecError::Short("context")));
+    assert_eq!(decode(&head(0, u32::MAX)), Err(CodecError::Short("entries")));
+    assert_eq!(decode(&head(u16::MAX, 0)), Err(CodecError::Short("context")));
     let mut frame = head(0, 1);
     frame.put_slice(&[0; 17]);
     frame.put_u32_le(u32::MAX);
-    assert_eq!(decode(frame.freeze()), Err(CodecError::Short("entries")));
+    assert_eq!(decode(&frame), Err(CodecError::Short("entries")));
     let mut frame = head(0, 0);
     frame.put_u8(0);
-    assert_eq!(decode(frame.freeze()), Err(CodecError::Long(1)));
+    assert_eq!(decode(&frame), Err(CodecError::Long(1)));
 }
 
 #[test]
@@ -119,7 +108,7 @@ fn what_a_newer_version_says_is_refused_by_name() {
         let entries = vec![Entry::default()];
         let mut frame = BytesMut::from(&encoded(&Message { entries, ..Message::default() })[..]);
         frame[at] = number;
-        decode(frame.freeze())
+        decode(&frame)
     };
     let unknown = |what, number| Err(CodecError::Unknown { what, number });
     assert_eq!(changed(0, 77), unknown("type", 77));
@@ -153,8 +142,8 @@ proptest! {
     #[test]
     fn messages_survive_the_way(message in message()) {
         let frame = encoded(&message);
-        prop_assert_eq!(decode(frame.slice(..frame.len() - 1)).ok(), None);
-        prop_assert_eq!(decode(frame), Ok(message));
+        prop_assert_eq!(decode(&frame.slice(..frame.len() - 1)).ok(), None);
+        prop_assert_eq!(decode(&frame), Ok(message));
     }
 
     /// Damaged bytes are refused or mean something else; they never panic.
@@ -169,8 +158,8 @@ proptest! {
             let at = at.index(frame.len());
             frame[at] = byte;
         }
-        let _ = decode(frame.clone().freeze());
+        let _ = decode(&frame);
         frame.truncate(cut.index(frame.len()));
-        let _ = decode(frame.freeze());
+        let _ = decode(&frame);
     }
 }

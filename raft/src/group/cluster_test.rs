@@ -5,7 +5,6 @@ use super::*;
 use crate::codec;
 use crate::error::StepError;
 use crate::write::{Committed, LogWrite, Ticket};
-use bytes::BytesMut;
 use raft_proto::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -121,9 +120,9 @@ impl Cluster {
             for m in messages {
                 let reachable = !self.down.contains(&m.from) && !self.down.contains(&m.to);
                 if reachable && let Some(node) = self.nodes.get_mut(&m.to) {
-                    let mut frame = BytesMut::new();
+                    let mut frame = Vec::new();
                     codec::encode(&m, &mut frame);
-                    let m = codec::decode(frame.freeze()).unwrap();
+                    let m = codec::decode(&frame).unwrap();
                     let _ = node.group.step(m);
                 }
             }

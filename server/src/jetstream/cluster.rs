@@ -14,12 +14,11 @@ use crate::route::peer::Peer;
 use crate::server::Server;
 use crate::shard::Shard;
 use arc_swap::ArcSwap;
-use bytes::BytesMut;
 use gust_cluster::doctor::Fault;
 use gust_cluster::forward::{Call, Forward};
 use gust_cluster::found::{self, ClusterId, Effect, Found, Founding, Here, Join, Node, NodeId};
 use gust_cluster::frame::{self, put_json};
-use gust_cluster::group::{Messages, put_messages};
+use gust_cluster::group::{Messages, put_message};
 use gust_cluster::view::{ViewEnd, ViewId};
 use gust_jetstream::api::info::PeerInfo;
 use gust_jetstream::registry::{AssetChange, ClusterChange};
@@ -143,19 +142,16 @@ impl Cluster {
 
     /// Sends a message to the replica `to` of a group. False: there is no way.
     pub fn send(&self, shard: &Shard, to: u64, group: u64, message: &Message) -> bool {
-        let Some(peer) = self.peer(to) else { return false };
-        let mut bytes = BytesMut::new();
-        codec::encode(message, &mut bytes);
+        let ways = self.ways.load();
+        let Some(peer) = ways.get(&to) else { return false };
         // One connection carries the logs of a shard: what overtakes is refused there, and
         // sent again. What keeps a leader in office does not wait behind it.
-        let links = peer.traffic();
-        let is_log =
-            matches!(message.msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
-        let log = links.get(shard.id % links.len().max(1)).filter(|_| is_log);
+        let log = peer.link_of_shard(shard.id).filter(|_| codec::is_of_log(message));
         let link = log.unwrap_or(&peer.control);
-        // What does not fit is sent again as well.
-        let fits = log.is_none() || !link.is_congested();
-        if fits && link.queue(|out| put_messages(out, &[(group, &bytes)], b"")) {
+        // What does not fit is sent again as well. Answers are as few as what came.
+        let is_answer = message.msg_type() == MessageType::MsgAppendResponse;
+        let fits = log.is_none() || is_answer || !link.is_congested();
+        if fits && link.queue(|out| put_message(out, group, |out| codec::encode(message, out))) {
             shard.touch(link.clone());
         }
         fits
@@ -224,7 +220,7 @@ pub fn take_messages(
     batch: &mut shell::RaftBatch,
 ) -> Option<()> {
     for (group, message) in Messages::read(body)? {
-        let message = codec::decode(bytes::Bytes::copy_from_slice(message)).ok()?;
+        let message = codec::decode(message).ok()?;
         if group == META_GROUP
             && let Some(js) = server.jetstream.get()
             && let Some(cluster) = &js.cluster

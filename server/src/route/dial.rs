@@ -193,14 +193,15 @@ async fn open(
     let peer = Arc::new(peer);
     let missing = peer.missing();
     session::start(shard, peer.clone(), link, inbound, received);
-    for (n, channel) in missing.into_iter().enumerate() {
+    for channel in missing {
+        let home = peer.home(&channel);
         let (routes, peer, dial) = (routes.clone(), peer.clone(), dial.clone());
         let add = move |shard: &Shard| {
             if let Some(shard) = shard.this() {
                 tokio::task::spawn_local(add(shard, routes, peer, dial, addr, channel));
             }
         };
-        server.shard(shard.id + n + 1).call_first(Box::new(add));
+        server.shard(home).call_first(Box::new(add));
     }
     Ok((id, true))
 }

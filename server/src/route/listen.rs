@@ -271,9 +271,12 @@ async fn connected(opening: Opening, connect: Connect) -> Result<(), (Opening, F
     let Some(peer) = peer else {
         return Err((opening, Refusal::NoSession { theirs: theirs() }.into()));
     };
-    let (link, inbound, received) = opening.link(connect.channel);
     let welcome = info(server, &routes, peer.session).line();
-    link.say(|out| out.extend_from_slice(&welcome));
-    session::start(&shard, peer, link, inbound, received);
+    opening.move_to(peer.home(&connect.channel), move |opening| {
+        let shard = opening.shard.clone();
+        let (link, inbound, received) = opening.link(connect.channel);
+        link.say(|out| out.extend_from_slice(&welcome));
+        session::start(&shard, peer, link, inbound, received);
+    });
     Ok(())
 }

@@ -18,6 +18,7 @@ use gust_edge::tls::handshake::{self, HandshakeError, Shaken};
 use parking_lot::Mutex;
 use rustls::pki_types::ServerName;
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::rc::Rc;
 use std::sync::Arc;
 use tokio::net::TcpStream;
@@ -183,6 +184,24 @@ impl Opening {
         self.inbound = Inbound::new(self.inbound.socket().clone(), BytesMut::new());
         self.inbound.set_codec(codec);
         self.inbound.unread(&shaken.plain);
+    }
+
+    /// Has `then` go on with it on the shard `home`; here if there is no file handle for that.
+    /// Nothing may wait to be sent.
+    pub fn move_to(self, home: usize, then: impl FnOnce(Opening) + Send + 'static) {
+        let server = self.shard.server.clone();
+        let is_there = home % server.shard_count() == self.shard.id;
+        let handle = (!is_there).then(|| self.inbound.socket().as_fd().try_clone_to_owned());
+        let Some(Ok(handle)) = handle else { return then(self) };
+        let Opening { routes, addr, mut inbound, received, .. } = self;
+        server.shard(home).call_first(Box::new(move |shard| {
+            if let (Some(shard), Ok(socket)) = (shard.this(), TcpStream::from_std(handle.into())) {
+                let new = Opening::new(&shard, &routes, socket, addr);
+                inbound.set_socket(new.inbound.socket().clone());
+                inbound.codec().into_iter().for_each(|codec| new.out.set_codec(codec));
+                then(Opening { inbound, received, ..new });
+            }
+        }));
     }
 
     /// Frames may begin.

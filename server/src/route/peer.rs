@@ -131,6 +131,18 @@ impl Peer {
             .collect()
     }
 
+    /// The shard that is to read a connection for traffic: the one that sends its raft logs there
+    /// ([`Peer::link_of_shard`]). Between servers with as many cores they then arrive at their streams.
+    pub fn home(&self, channel: &Channel) -> usize {
+        self.places.lock().iter().position(|(of, _)| of == channel).unwrap_or(0)
+    }
+
+    /// The connection that carries the raft logs of a shard, once all are there.
+    pub fn link_of_shard(&self, shard: usize) -> Option<&Arc<Link>> {
+        let links = self.traffic.get()?;
+        links.get(shard % links.len().max(1))
+    }
+
     /// How it was when it last said so.
     pub fn status(&self) -> Option<Arc<Heard>> {
         self.status.load_full()

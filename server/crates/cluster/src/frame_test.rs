@@ -180,7 +180,7 @@ fn samples() -> Vec<Vec<u8>> {
     let one = Announced { subject: b"a.*", queue: b"q", weight: 1 };
     add(&|out| put_interest(out, 1, Phase::Change, &[one, one]));
     add(&|out| *out = written(&msg(b"payload", b"headers"), &[b"q", b"r"]));
-    add(&|out| group::put_messages(out, &[(1, b"vote"), (2, b"append")], b""));
+    add(&|out| group::put_message(out, 1, |out| out.extend(b"vote")));
     let seat = Seat { group: 1, term: 2, leads: true };
     add(&|out| group::put_seats(out, true, &[seat, seat]));
     let file = File { kind: FileKind::Open, name: "1-2.blk", len: 3, first: 4, last: 5, hash: 6 };

@@ -12,17 +12,16 @@ use crate::frame::{self, Kind, Reader};
 #[derive(Debug, Clone, Copy)]
 pub struct Messages<'a>(&'a [u8]);
 
-/// Appends [`Kind::Raft`]. `rest` is the end of the last message, or empty; the caller
-/// appends it or sends it behind the frame, so that a large entry is not copied.
-pub fn put_messages(out: &mut Vec<u8>, messages: &[(u64, &[u8])], rest: &[u8]) {
-    frame::put(out, Kind::Raft, [rest, b""], |out| {
-        out.extend_from_slice(&(messages.len() as u32).to_le_bytes());
-        for (at, (group, message)) in messages.iter().enumerate() {
-            let more = if at + 1 == messages.len() { rest.len() } else { 0 };
-            out.extend_from_slice(&group.to_le_bytes());
-            out.extend_from_slice(&((message.len() + more) as u32).to_le_bytes());
-            out.extend_from_slice(message);
-        }
+/// Appends [`Kind::Raft`] with one message for `group`, which `write` appends in place.
+pub fn put_message(out: &mut Vec<u8>, group: u64, write: impl FnOnce(&mut Vec<u8>)) {
+    frame::put(out, Kind::Raft, [b"", b""], |out| {
+        out.extend_from_slice(&1u32.to_le_bytes());
+        out.extend_from_slice(&group.to_le_bytes());
+        out.extend_from_slice(&[0; 4]);
+        let start = out.len();
+        write(out);
+        let len = (out.len() - start) as u32;
+        out[start - 4..start].copy_from_slice(&len.to_le_bytes());
     });
 }
 

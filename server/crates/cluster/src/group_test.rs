@@ -5,22 +5,24 @@ use crate::frame::tests::body;
 use proptest::prelude::*;
 
 #[test]
-fn the_end_of_the_last_message_may_follow_the_frame() {
-    let mut out = Vec::new();
-    put_messages(&mut out, &[(7, b"vote"), (8, b"app")], b"end");
-    out.extend_from_slice(b"end");
-    let all = Messages::read(body(&out, Kind::Raft)).unwrap();
+fn a_frame_may_have_several_messages() {
+    let one = |group: u64, message: &[u8]| {
+        [&group.to_le_bytes()[..], &(message.len() as u32).to_le_bytes(), message].concat()
+    };
+    let body = [2u32.to_le_bytes().to_vec(), one(7, b"vote"), one(8, b"append")].concat();
+    let all = Messages::read(&body).unwrap();
     assert_eq!(all.collect::<Vec<_>>(), [(7, &b"vote"[..]), (8, b"append")]);
 }
 
 proptest! {
     #[test]
     fn messages_come_back(
-        sent in prop::collection::vec((any::<u64>(), prop::collection::vec(any::<u8>(), 0..9)), 0..9),
+        group in any::<u64>(),
+        message in prop::collection::vec(any::<u8>(), 0..9),
     ) {
-        let sent: Vec<_> = sent.iter().map(|(group, message)| (*group, &message[..])).collect();
+        let sent = [(group, &message[..])];
         let mut out = Vec::new();
-        put_messages(&mut out, &sent, b"");
+        put_message(&mut out, group, |out| out.extend(&message));
         let read = body(&out, Kind::Raft);
         prop_assert_eq!(Messages::read(read).unwrap().collect::<Vec<_>>(), sent);
         for cut in 0..read.len() {

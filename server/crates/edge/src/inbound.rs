@@ -61,6 +61,11 @@ impl Inbound {
         Self { socket, codec: None, raw: unused, frames: BytesMut::new(), ready, ended: false }
     }
 
+    /// Goes on with another handle of the same connection.
+    pub fn set_socket(&mut self, socket: Arc<TcpStream>) {
+        self.socket = socket;
+    }
+
     /// Decodes from now on. What TLS has kept is looked at first.
     pub fn set_codec(&mut self, codec: Arc<Mutex<Codec>>) {
         self.ready |= !codec.lock().rest().is_empty();

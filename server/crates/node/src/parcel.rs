@@ -9,6 +9,8 @@ use gust_wire::run::{Packed, Parts};
 const MESSAGES: usize = 256;
 /// or with so many bytes.
 const BYTES: usize = 60 << 10;
+/// Messages that it makes room for at least, once it has more than one.
+const FEW: usize = 32;
 
 /// See the module documentation.
 #[derive(Debug, Default)]
@@ -33,10 +35,14 @@ impl Parcel {
         call: &StreamCall,
         mut run: &'r [Parts<'m>],
     ) -> &'r [Parts<'m>] {
-        if let [m, _, ..] = run {
-            let bytes = run.len() * (m.subject.len() + m.reply.len() + m.size());
-            self.messages.reserve(run.len(), bytes.min(BYTES.saturating_sub(self.messages.size())));
-            self.labels.reserve(run.len());
+        // Behind a second single one more are likely, and growing step by step copies them.
+        let more = if self.count() == 1 { run.len().max(FEW) } else { run.len() };
+        if let [m, ..] = run
+            && more > 1
+        {
+            let bytes = more * (m.subject.len() + m.reply.len() + m.size());
+            self.messages.reserve(more, bytes.min(BYTES.saturating_sub(self.messages.size())));
+            self.labels.reserve(more);
         }
         while !self.is_full()
             && let Some(m) = run.split_off_first()

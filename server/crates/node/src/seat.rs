@@ -289,7 +289,7 @@ impl<A: Account> Seat<A> {
 /// Whether this takes so little that looking at the clock would be a part of it. What
 /// follows from it is counted when it comes back from the log.
 fn is_quick<A: Account>(member: &Member<A>, what: &Waiting<A>) -> bool {
-    let Waiting::Mail(m) = what else { return false };
+    let Waiting::Mail(m) = what else { return matches!(what, Waiting::Raft(_)) };
     match m.call {
         StreamCall::Publish => member.stream.effort_of_publish(&m.headers) == 0,
         StreamCall::Ack => !m.payload.starts_with(b"+NXT"),

@@ -98,9 +98,7 @@ impl Network {
 /// The channel of a line, and its bytes.
 fn shape(line: &Line) -> (usize, usize) {
     match line {
-        Line::Raft(group, m)
-            if matches!(m.msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot) =>
-        {
+        Line::Raft(group, m) if gust_raft::codec::is_of_log(m) => {
             let channel = if *group == META_GROUP { 1 } else { 2 + count_of(*group) as usize % 2 };
             (channel, m.entries.iter().map(|e| e.data.len()).sum())
         }
