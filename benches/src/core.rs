@@ -297,6 +297,11 @@ pub fn idle(program: &Path, mode: Mode, setup: &Setup, connections: u64) -> Resu
         per_peer: Some(cost.rss as f64 / connections.max(1) as f64),
         cpu_us: cost.cpu_us / connections.max(1) as f64,
         rss: cost.rss,
+        note: if mode == Mode::Gust && connections == 0 {
+            server.own_memory()?
+        } else {
+            String::new()
+        },
         ..Sample::default()
     })
 }

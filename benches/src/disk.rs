@@ -9,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc::channel;
 use std::time::Instant;
 
 /// Direct writes are aligned to this.
@@ -45,8 +46,9 @@ impl Buffer {
     }
 }
 
-/// How long it takes to overwrite one page and sync it: by itself, and between a request and its
-/// answer over loopback, which is the least that any server needs for a durable ack.
+/// How long it takes to overwrite one page and sync it: by itself; between a request and its answer
+/// over loopback, which is the least that any server needs for a durable ack; and on a thread of its
+/// own in between, as in a server that serves others while the disk is slow.
 pub fn sync_time() -> Result<String> {
     let alone = write(PAGE, 500, 2, || Ok(()))?;
     let listener = TcpListener::bind("127.0.0.1:0")?;
@@ -57,11 +59,27 @@ pub fn sync_time() -> Result<String> {
         server.write_all(b"+")?;
         server.read_exact(&mut [0])
     })?;
-    let [alone, acked] = [alone, acked].map(|times| {
+    let ((tell, durable), (submit, submitted)) = (channel(), channel());
+    std::thread::spawn(move || {
+        for () in durable {
+            server.write_all(b"+")?;
+            server.read_exact(&mut [0])?;
+            submit.send(())?;
+        }
+        anyhow::Ok(())
+    });
+    let handed = write(PAGE, 500, 2, || {
+        tell.send(()).map_err(io::Error::other)?;
+        submitted.recv().map_err(io::Error::other)
+    })?;
+    let [alone, acked, handed] = [alone, acked, handed].map(|times| {
         let at = |quantile| times.value_at_quantile(quantile) / 1000;
         format!("{} / {} µs", at(0.5), at(0.99))
     });
-    Ok(format!("the disk alone syncs a page in {alone} (p50 / p99), with a round trip in {acked}"))
+    Ok(format!(
+        "the disk alone syncs a page in {alone} (p50 / p99), with a round trip in {acked}, \
+         and on a second thread in {handed}"
+    ))
 }
 
 /// How fast a new file is written and synced in large pieces.

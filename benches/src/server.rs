@@ -304,6 +304,14 @@ impl Server {
         Ok(sum)
     }
 
+    /// How much of the resident memory is not its program. How much of that is resident depends on
+    /// the size of the pieces in which the kernel has cached the file.
+    pub fn own_memory(&self) -> Result<String> {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))?;
+        let anonymous = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+        Ok(format!("{} are not the cached program", anonymous.unwrap_or_default().trim()))
+    }
+
     fn own_cost(&self) -> Result<Cost> {
         let pid = self.child.id();
         Ok(Cost { cpu_us: cpu_us(pid)?, rss: stat(pid, 24)? * rustix::param::page_size() as u64 })
