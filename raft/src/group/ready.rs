@@ -129,8 +129,7 @@ impl Group {
                 _ => before.iter().find(|(member, _)| *member == id).map(|(_, index)| *index),
             };
             let has = p.matched.max(offered.unwrap_or(0));
-            let can_follow = p.state == ProgressState::Snapshot || has >= log.dropped();
-            if offered.is_some() && can_follow && self.is_leader() {
+            if offered.is_some() && has >= log.dropped() && self.is_leader() {
                 self.catching_up.push((id, has));
                 copied = Some(copied.map_or(has, |c: u64| c.min(has)));
             }

@@ -1,7 +1,7 @@
 //! Whether the streams of this server do their work.
 
 use super::JetStream;
-use super::shell::shard_of;
+use super::shell::{Member, shard_of};
 use crate::health::{Cause, Kind, Reason};
 use crate::monitor::healthz::Options;
 use crate::server::Server;
@@ -43,25 +43,19 @@ pub fn sync_failed(js: &JetStream) -> Option<Reason> {
 }
 
 /// What a server that has recovered its store still waits for: a leader of the registry, and
-/// replicas that catch up. Lack of room and damage are not among it: no restart mends them.
+/// replicas that catch up. Lack of room or of a stream's quorum, and damage, are not among it: no restart mends them.
 pub async fn starting(server: &Arc<Server>, js: &JetStream) -> Vec<Reason> {
     let mut out = js.health.of(Cause::Apart);
     // On a full disk a replica may never catch up.
     if js.limits.is_low() || js.lane.state.is_full() {
         return out;
     }
-    for asset in js.assets.all() {
-        let group = asset.group;
-        let is_behind = server
-            .call(shard_of(server, group), move |s| {
-                if s.streams.is_unused(group) {
-                    return None;
-                }
-                s.streams.look(group, |m| m.fault().is_none() && !m.is_current())
-            })
-            .await
-            .flatten();
-        if is_behind == Some(true) {
+    for shard in 0..server.shard_count() {
+        let all = server.call(shard, |s| s.streams.each(Member::is_catching_up)).await;
+        // One that is away may be putting its copy in place.
+        let behind = all.into_iter().flatten().filter(|(_, is_behind)| *is_behind != Some(false));
+        let assets = behind.filter_map(|(group, _)| js.assets.get(group));
+        for asset in assets.filter(|asset| asset.members.len() > 1) {
             let (account, name) = (&asset.account, &asset.config.name);
             let text = format!("JetStream stream '{account} > {name}' {BEHIND}");
             out.push(Reason::stream(account, name, text));

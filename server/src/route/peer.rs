@@ -134,7 +134,9 @@ impl Peer {
     /// The shard that is to read a connection for traffic: the one that sends its raft logs there
     /// ([`Peer::link_of_shard`]). Between servers with as many cores they then arrive at their streams.
     pub fn home(&self, channel: &Channel) -> usize {
-        self.places.lock().iter().position(|(of, _)| of == channel).unwrap_or(0)
+        let place = self.places.lock().iter().position(|(of, _)| of == channel).unwrap_or(0);
+        // A gateway has one connection and no logs: those of all peers would meet on one shard.
+        if self.control.gateway.is_some() { place + self.session as u16 as usize } else { place }
     }
 
     /// The connection that carries the raft logs of a shard, once all are there.

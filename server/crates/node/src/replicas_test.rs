@@ -486,3 +486,13 @@ fn logs_for_replicas_that_catch_up_have_a_common_limit() {
     assert!(held_within(2 * MAX_TAIL) > MAX_TAIL);
     assert!(held_within(MAX_TAIL) <= MAX_TAIL);
 }
+
+#[test]
+fn a_replica_without_a_leader_is_not_waited_for() {
+    let mut three = Three::new();
+    three.loses = |_| true;
+    three.input(3, Input::Add(Box::new(empty(3))));
+    assert!(three.member(3).is_catching_up());
+    three.tick(30);
+    assert!(!three.member(3).is_current() && !three.member(3).is_catching_up());
+}

@@ -361,6 +361,11 @@ impl<A: Account> Member<A> {
         self.peers.as_ref().is_none_or(|peers| self.leading || peers.current.is())
     }
 
+    /// Whether it is not [current](Member::is_current), and waiting would change that.
+    pub fn is_catching_up(&self) -> bool {
+        !(self.is_current() || self.is_leaderless()) && self.standstill().or(self.fault()).is_none()
+    }
+
     /// The server with this replica of the registry is gone.
     pub(crate) fn left(&mut self, io: &mut Io<'_, A>, server: u64) {
         let replica = self.member_on(server);
