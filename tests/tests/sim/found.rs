@@ -18,7 +18,7 @@ pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
 fn seeds_that_failed_once() {
     for seed in [
         537, 716, 1409, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348,
-        3350, 3493, 3643, 4648, 4885, 5608, 5687, 5959, 7364, 7464, 8629, 9925,
+        3350, 3493, 3643, 3881, 4648, 4885, 5608, 5687, 5959, 7364, 7464, 8629, 9925, 13854, 13923,
     ] {
         let counters = holds(seed, &Plan::draw(seed).actions);
         assert_eq!(counters.get("undetectable losses"), None, "seed {seed}");
@@ -75,4 +75,51 @@ fn a_server_that_lost_the_start_of_its_log_begins_no_replica_anew() {
 #[test]
 fn replicas_that_found_no_room_for_their_files_get_them_later() {
     holds(1, &[(0, 3000, FullDisk(1)), (0, 3000, FullDisk(2)), (0, 0, Create(0, All, 7))]);
+}
+
+#[test]
+fn a_registry_from_a_leader_does_not_take_the_term_of_the_entry_it_replaced() {
+    holds(
+        7675,
+        &[
+            (0, 0, Create(0, LastPerSubject, 1)),
+            (0, 0, Create(1, WorkQueue, 28)),
+            (2388, 1031, Load(0)),
+            (2701, 2301, PowerCutIn(0, 60)),
+            (2786, 5372, LameDuck(0)),
+            (4756, 4462, Partition(2)),
+            (5090, 39, Place(0, 31)),
+            (6252, 286, Place(1, 2)),
+            (6256, 1184, PowerCut(16)),
+            (6431, 1444, SlowLink(0, 0, 1633)),
+            (6500, 6395, LameDuck(1)),
+            (9215, 419, StepDown(3)),
+            (9413, 4030, Partition(6)),
+        ],
+    );
+}
+
+#[test]
+fn a_replica_that_has_left_misses_nothing_of_the_log() {
+    holds(
+        10281,
+        &[
+            (0, 0, Create(0, WorkQueue, 22)),
+            (0, 0, Create(1, All, 31)),
+            (0, 0, Create(2, WorkQueue, 4)),
+            (835, 628, Load(2)),
+            (876, 665, Load(1)),
+            (901, 210, PowerCut(31)),
+            (1068, 1181, PowerCutIn(2, 29)),
+            (1225, 847, Place(1, 21)),
+            (1707, 645, Load(1)),
+            (1707, 3685, PowerCutIn(2, 38)),
+            (1726, 14, LameDuck(2)),
+            (1788, 1418, StepDown(1)),
+            (2094, 941, LameDuck(3)),
+            (2103, 55, StepDown(1)),
+            (2829, 5156, Place(1, 8)),
+            (3408, 1231, PowerCut(31)),
+        ],
+    );
 }

@@ -439,7 +439,8 @@ impl Recovering {
 
     /// Finds out what is lost, and returns what was known before.
     fn review(&mut self, report: &RecoveryReport, lax: bool) -> Vec<Loss> {
-        let streams = self.streams.iter().map(|(group, f)| loss::Replayed {
+        let streams = self.streams.iter().filter(|(group, f)| !self.has_left(**group, f));
+        let streams = streams.map(|(group, f)| loss::Replayed {
             account: &f.stream.identity().account,
             name: f.stream.name(),
             group: *group,

@@ -1,5 +1,5 @@
 //! The one kind of damage that no start can notice, see "Limits of repair" in `docs/replicas.md`:
-//! it leaves a disk as a power cut just before the last sync of the log could have left it.
+//! it leaves a disk as an earlier power cut could have left it.
 
 use gust_storage::wal::Lsn;
 use std::ops::Range;
@@ -10,8 +10,10 @@ pub(super) struct LogEnd {
     /// What the last sync made durable.
     last: Range<Lsn>,
     is_damaged: bool,
-    /// The note of that sync went with the page cache, or was damaged too.
-    pub is_unnoted: bool,
+    /// The note of that sync went with the page cache, and so did what the witness knew.
+    pub lost_power: bool,
+    /// The note is damaged: it tells of no sync at all.
+    is_unnoted: bool,
 }
 
 impl LogEnd {
@@ -30,6 +32,11 @@ impl LogEnd {
 
     /// Whether a start that finds the log to end at `found` had no way to miss the rest.
     pub fn looks_torn(&self, found: Lsn) -> bool {
-        self.is_damaged && self.is_unnoted && self.last.contains(&found)
+        let is_unknown = match (self.lost_power, self.is_unnoted) {
+            (false, false) => false,
+            (true, true) => found < self.last.end,
+            _ => self.last.contains(&found),
+        };
+        self.is_damaged && is_unknown
     }
 }

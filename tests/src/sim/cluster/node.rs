@@ -232,7 +232,7 @@ impl Cluster {
         let node = &mut self.nodes[at];
         node.disk = node.disk.crash(node.rng.bits());
         node.boots += 1;
-        node.log_end.is_unnoted = true;
+        node.log_end.lost_power = true;
         node.is_failing = false;
     }
 

@@ -29,7 +29,9 @@ impl Holdings {
         }
         self.files.insert((node.at, id), group.node());
         let (newest, members) = self.members.entry(id).or_default();
-        if index > *newest {
+        // One that was alone has its name for good with its first entry under it.
+        let is_being_named = now.voters.len() == 1 && group.led_from() == Some(index);
+        if index > *newest && !is_being_named {
             let now = [&now.voters[..], &now.learners].concat();
             for gone in members.iter().filter(|m| made_at(**m) > 0 && !now.contains(m)) {
                 let is_proven = history.unwanted.contains(&(id, *gone));

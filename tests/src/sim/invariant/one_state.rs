@@ -5,7 +5,7 @@ use super::{Seen, Verdict};
 use gust_jetstream::stream::Stream;
 use gust_node::assets::{META_GROUP, Registry};
 use gust_raft::Group;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module documentation.
 #[derive(Default)]
@@ -14,6 +14,10 @@ pub(super) struct States {
     digests: BTreeMap<(u64, u64), Vec<u64>>,
     /// The index that was looked at last, by node and group.
     seen: BTreeMap<(usize, u64), u64>,
+    /// Group, index and digest of the states that damaged replicas had,
+    of_damaged: BTreeSet<(u64, u64, Vec<u64>)>,
+    /// and who has such a state, by node and group.
+    copies: BTreeSet<(usize, u64)>,
 }
 
 impl States {
@@ -31,12 +35,21 @@ impl States {
     pub fn check(&mut self, node: &Seen<'_>, group: u64) -> Verdict {
         let assets = &node.shell.assets;
         let (index, digest) = match node.shell.stream(group) {
-            // It cannot know the size of a damaged message that it removes: only its end counts.
-            Some(_) if node.is_damaged => return Ok(()),
             Some(stream) => (stream.applied().0, of_stream(stream)),
             None if group != META_GROUP || assets.is_forgetful() => return Ok(()),
             None => assets.decide(|registry| (registry.index(), of_registry(registry))),
         };
+        // A replica cannot know the size of a damaged message that it removes, and a copy takes its
+        // state over. Of both only the end counts.
+        let state = (group, index, digest.clone());
+        let differs = self.digests.get(&(group, index)).is_none_or(|known| *known != digest);
+        let is_copy = self.of_damaged.contains(&state) || self.copies.contains(&(node.at, group));
+        if group != META_GROUP && differs && (node.is_damaged || is_copy) {
+            self.of_damaged.insert(state);
+            self.copies.insert((node.at, group));
+            return Ok(());
+        }
+        self.copies.remove(&(node.at, group));
         let known = self.digests.entry((group, index)).or_insert_with(|| digest.clone());
         let at = node.at;
         ensure!(*known == digest, "node {at} has {group} at {index} as {digest:?}, not {known:?}");

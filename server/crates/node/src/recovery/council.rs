@@ -144,8 +144,8 @@ impl Recovering {
                 }
                 self.council.restored.replay(LogWrite::Snapshot { group, term, index });
             }
-            // The snapshot is newer.
-            WalRecord::Void { .. } => {}
+            // The snapshot is newer, and the entries before are void all the same.
+            WalRecord::Void { .. } => self.council.restored.tail.clear(),
         }
         self.settle(self.council.committed());
     }
@@ -282,7 +282,9 @@ impl Recovering {
     pub(super) fn take_council(&mut self) -> Council {
         let mut council = std::mem::take(&mut self.council);
         let (index, term) = (self.registry.index(), self.registry.term());
-        let entry = council.restored.tail.iter().find(|e| e.index == index);
+        // A snapshot that came from a leader may stand where the log has another leader's entry.
+        let is_logged = index > self.saved || council.was_alone();
+        let entry = council.restored.tail.iter().find(|e| is_logged && e.index == index);
         council.restored.applied_term = entry.map_or(term, |e| e.term);
         council.restored.applied_index = index;
         council.restored.commit = council.restored.commit.max(index);

@@ -10,7 +10,7 @@ use crate::member::settings;
 use crate::mistake::{Mistake, makes};
 use crate::place::Place;
 use bytes::Bytes;
-use gust_jetstream::registry::made_at;
+use gust_jetstream::registry::{made_at, server_of};
 use gust_jetstream::stream::log::Change;
 use gust_raft::{Committed, EntryKind, Group, LogWrite, RestoreError, Restored};
 use gust_storage::record::frames;
@@ -98,6 +98,14 @@ impl Recovering {
         moved.iter().for_each(|group| wal.release_group(*group));
         kept::forget(&*self.stores.disk, &moved);
         BTreeSet::new()
+    }
+
+    /// Whether the registry has ended this replica. The log may have let go of it before its files went.
+    pub(super) fn has_left(&self, group: u64, found: &Found) -> bool {
+        let asset = self.registry.get(group).filter(|asset| asset.is_shared());
+        found.id.filter(|id| *id > 0).zip(asset).is_some_and(|(id, asset)| {
+            made_at(id) <= self.registry.index() && asset.member_on(server_of(id)) != Some(id)
+        })
     }
 
     /// What the log has lost, now or earlier, of replicas whose files are missing or unusable.
