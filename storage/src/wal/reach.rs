@@ -12,13 +12,16 @@ use std::sync::Arc;
 
 const KIND: u8 = 66;
 const MAX_FILE: u64 = 4096;
+/// Bytes of the note, which is there twice: a flipped bit must not hide damage to the log.
+const FRAME: usize = record::FRAME_HEADER + 16;
 
 /// What [`Wal::note_reach`] left in the file `path`: an lsn that the log does not begin behind, and
 /// one that it does not end before. `None` if that cannot be read.
 pub fn reach_of(disk: &dyn Disk, path: &str) -> Option<(Lsn, Lsn)> {
     // Earlier versions encrypted it.
     let bytes = whole::read(disk, path, MAX_FILE).ok()?;
-    let frame = record::read_frame(&bytes).ok().filter(|f| f.kind == KIND)?;
+    let copy = |at| record::read_frame(bytes.get(at..)?).ok().filter(|f| f.kind == KIND);
+    let frame = copy(0).or_else(|| copy(FRAME))?;
     let mut body = frame.body;
     let end = body.try_get_u64_le().ok()?;
     Some((body.try_get_u64_le().unwrap_or(Lsn::MAX), end))
@@ -36,10 +39,12 @@ pub(super) struct Reach {
 impl Reach {
     fn write(&mut self, end: Lsn) -> io::Result<()> {
         self.frame.clear();
-        record::put_frame(&mut self.frame, KIND, 0, |b| {
-            b.put_u64_le(end);
-            b.put_u64_le(self.first);
-        });
+        for _ in 0..2 {
+            record::put_frame(&mut self.frame, KIND, 0, |b| {
+                b.put_u64_le(end);
+                b.put_u64_le(self.first);
+            });
+        }
         self.file.write_all_at(&self.frame, 0)
     }
 }

@@ -18,7 +18,8 @@ pub fn holds(seed: u64, actions: &[(i64, i64, Action)]) -> Counters {
 fn seeds_that_failed_once() {
     for seed in [
         537, 716, 1409, 1733, 1915, 2184, 2519, 2568, 2789, 2963, 3074, 3134, 3257, 3265, 3348,
-        3350, 3493, 3643, 3881, 4648, 4885, 5608, 5687, 5959, 7364, 7464, 8629, 9925, 13854, 13923,
+        3350, 3493, 3643, 3881, 4539, 4648, 4885, 5608, 5687, 5959, 7364, 7464, 8629, 9925, 13854,
+        13923, 15983,
     ] {
         let counters = holds(seed, &Plan::draw(seed).actions);
         assert_eq!(counters.get("undetectable losses"), None, "seed {seed}");
@@ -120,6 +121,60 @@ fn a_replica_that_has_left_misses_nothing_of_the_log() {
             (2103, 55, StepDown(1)),
             (2829, 5156, Place(1, 8)),
             (3408, 1231, PowerCut(31)),
+        ],
+    );
+}
+
+#[test]
+fn what_a_failed_sync_has_dropped_is_not_passed_over() {
+    holds(
+        33566,
+        &[
+            (0, 0, Create(0, WorkQueue, 1)),
+            (0, 0, Create(1, WorkQueue, 14)),
+            (0, 0, Create(2, Last, 14)),
+            (1748, 482, Load(2)),
+            (2548, 583, Load(1)),
+            (2667, 508, PowerCut(4)),
+            (2927, 410, LameDuck(2)),
+            (4423, 968, Load(0)),
+            (4423, 422, SlowDisk(2, 720)),
+            (4556, 884, Load(2)),
+            (4621, 707, PowerCut(31)),
+            (4795, 533, PowerCut(31)),
+            (12024, 404, Load(0)),
+            (12462, 754, FailSync(0)),
+            (12759, 641, Load(0)),
+        ],
+    );
+    holds(
+        19426,
+        &[
+            (0, 0, Create(0, LastPerSubject, 4)),
+            (0, 0, Create(1, All, 31)),
+            (0, 0, Create(2, Last, 8)),
+            (3409, 1014, Load(0)),
+            (3526, 646, Load(2)),
+            (3539, 86, Place(2, 22)),
+            (3885, 3007, Swap(4, 1)),
+            (3888, 1629, Place(0, 25)),
+            (3970, 7148, FailSync(2)),
+            (4044, 66, PowerCutIn(3, 7)),
+            (4091, 647, Place(2, 1)),
+        ],
+    );
+}
+
+#[test]
+fn a_stream_with_one_replica_that_moves_delivers_only_what_is_logged() {
+    holds(
+        31516,
+        &[
+            (0, 0, Create(2, Last, 4)),
+            (2870, 1090, Load(2)),
+            (2898, 70, Place(2, 21)),
+            (8992, 7600, Freeze(2)),
+            (11611, 1026, Load(2)),
         ],
     );
 }

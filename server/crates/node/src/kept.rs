@@ -6,6 +6,7 @@
 //! still. It goes when checkpoints hold what it says, or with its stream.
 
 use crate::assets::META_GROUP;
+use crate::copied::discard;
 use crate::mistake::{Mistake, makes};
 use crate::store::remove_tree;
 use gust_storage::disk::Disk;
@@ -122,7 +123,11 @@ impl Relief {
     /// Does it.
     pub fn run(&mut self) {
         let (what, done) = match &self.task {
-            Task::Keep(excerpt) => ("copying records out of the log", keep(&self.disk, excerpt)),
+            Task::Keep(excerpt) => {
+                // What is half made would take the room that the disk probably lacks.
+                let kept = keep(&self.disk, excerpt).inspect_err(|_| discard(&*self.disk, NEW));
+                ("copying records out of the log", kept)
+            }
             Task::Remove(part) => {
                 let removed = remove(&*self.disk, *part);
                 ("removing copied records", removed.map_err(|e| e.to_string()))

@@ -18,6 +18,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use hashbrown::{HashMap, HashSet};
 use std::cell::OnceCell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 pub(super) const INDEX_MAGIC: u32 = u32::from_le_bytes(*b"GIDX");
 /// Before version 2 it did not say how much was ever appended.
@@ -69,6 +70,8 @@ pub struct CheckpointJob {
     erases: Vec<(Arc<dyn DiskFile>, u64, Bytes)>,
     /// The index has its name.
     named: bool,
+    /// Tells the store at once that a block was not synced.
+    unsynced: Arc<AtomicBool>,
 }
 
 /// A block as it was when the checkpoint began.
@@ -214,6 +217,7 @@ impl FileStore {
             remove: self.removable(generation),
             erases,
             named: false,
+            unsynced: self.damage.unsynced.clone(),
         })
     }
 
@@ -449,7 +453,8 @@ impl CheckpointJob {
             if let Some(file) = &block.file
                 && (block.full || block.dirty)
             {
-                file.sync().map_err(unsynced("syncing block", &block.path))?;
+                let synced = file.sync().inspect_err(|_| self.unsynced.store(true, Relaxed));
+                synced.map_err(unsynced("syncing block", &block.path))?;
             }
         }
         let path = subjects_path(&self.dir, self.generation.base);

@@ -12,6 +12,8 @@ use crate::record::read_frame_unchecked;
 use bytes::Bytes;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Of these, so many are logged.
 const MAX_LOGGED: usize = 16;
@@ -30,9 +32,29 @@ pub(super) struct Damage {
     logged: Cell<usize>,
     /// Messages that are counted under no subject, as nothing tells theirs.
     pub nameless: BTreeSet<u64>,
+    /// A checkpoint failed to sync a block, so the system may have dropped pages of it.
+    pub unsynced: Arc<AtomicBool>,
 }
 
 impl Damage {
+    /// What to make of an error in reading `seq`. What a failed sync has dropped is no damage: the log
+    /// has it, so nobody may pass over it or guess what it was.
+    pub fn judge(&self, dir: &str, seq: u64, e: StoreError) -> StoreError {
+        let e = e.of_message(seq);
+        if e.is_damage() && self.unsynced.load(Relaxed) {
+            let why = format!("message {seq} is gone since a sync failed; a restart recovers it");
+            return StoreError::Io {
+                what: "reading",
+                path: dir.into(),
+                source: std::io::Error::other(why),
+            };
+        }
+        if e.is_damage() {
+            self.note(dir, seq, &e);
+        }
+        e
+    }
+
     /// Takes note that `seq` cannot be read.
     pub fn note(&self, dir: &str, seq: u64, e: &StoreError) {
         let mut known = self.unreadable.borrow_mut();

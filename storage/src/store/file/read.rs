@@ -31,13 +31,7 @@ impl FileStore {
 
     /// The record of a message that is physically there (live or removed).
     pub(super) fn read_record(&self, seq: u64) -> Result<Bytes, StoreError> {
-        self.find_record(seq).map_err(|e| {
-            let e = e.of_message(seq);
-            if e.is_damage() {
-                self.damage.note(&self.dir, seq, &e);
-            }
-            e
-        })
+        self.find_record(seq).map_err(|e| self.damage.judge(&self.dir, seq, e))
     }
 
     fn find_record(&self, seq: u64) -> Result<Bytes, StoreError> {

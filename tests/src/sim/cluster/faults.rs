@@ -95,7 +95,7 @@ impl Cluster {
         node.is_damaged = true;
         node.disk.crash_at(u64::MAX);
         if let Ok((path, offset)) = damage(&node.disk, harm, name, &mut Rng::new(choice)) {
-            node.log_end.damaged(&path);
+            node.log_end.damaged(&node.disk, &path);
             self.note(format_args!("node {at}: {harm:?} {path} at {offset}"));
             self.count("damaged files");
         }

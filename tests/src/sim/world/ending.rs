@@ -36,7 +36,7 @@ impl World {
         let Some(node) = &self.node else { return Ok(false) };
         let why = |group: &u64| Some((*group, node.stream(*group)?.poisoned()?));
         self.streams.keys().filter_map(why).try_fold(false, |_, (group, why)| {
-            let is_excused = node.unsynced.contains(&group) && why.contains("is damaged");
+            let is_excused = node.unsynced.contains(&group) && why.contains("since a sync failed");
             if is_excused { Ok(true) } else { Err(why.to_owned()) }
         })
     }

@@ -56,7 +56,8 @@ impl Stream {
                 Fault::Store(source) => ApplyError::Store { stream, source },
                 Fault::Log(why) => ApplyError::Log { stream, index, why },
             };
-            self.fail(error.to_string(), cx);
+            // No publisher is refused: what is in the log is stored when the stream goes on.
+            self.poison(error.to_string());
             return Err(error);
         }
         self.applied = (index, term);
@@ -70,7 +71,7 @@ impl Stream {
         Ok(())
     }
 
-    /// As [`Stream::poison`]; publishers whose messages are under way are told.
+    /// As [`Stream::poison`] while nothing is in the log; publishers who wait are refused.
     pub fn fail(&mut self, why: String, cx: &mut Cx<'_>) {
         if let Some(lead) = &mut self.lead
             && !lead.rules.config.no_ack

@@ -274,6 +274,8 @@ pub struct Stream {
     completions: Vec<(Token, Result<Completion, ApiError>)>,
     poisoned: Option<String>,
     tally: Option<Box<Tally>>,
+    /// Other replicas could take over, whatever its configuration says: it may be moving.
+    pub has_others: bool,
 }
 
 impl Stream {
@@ -303,6 +305,7 @@ impl Stream {
             completions: Vec::new(),
             poisoned: None,
             tally: None,
+            has_others: false,
         }
     }
 

@@ -36,7 +36,7 @@ impl Stream {
     /// Which consumers send what they delivered only when that is logged: with replicas, so that
     /// their delivery sequences stay unique across leaders.
     pub(super) fn holds(&self) -> impl Fn(&Consumer) -> bool + use<> {
-        let replicated = self.rules.config.num_replicas > 1;
+        let replicated = self.rules.config.num_replicas > 1 || self.has_others;
         move |c| replicated && c.is_logged() && c.config().ack_policy == AckPolicy::Explicit
     }
 

@@ -351,6 +351,7 @@ impl<A: Account> Member<A> {
         // Before deliveries: a consumer's first message follows its creator's answer.
         self.finish_calls(io);
         if self.leading {
+            self.stream.has_others = self.is_shared() && self.others().next().is_some();
             more = !self.is_suspended && self.with_cx(io, Stream::turn);
             self.join_others();
             let grows = self.lets_entry_grow(io);
