@@ -276,6 +276,19 @@ fn keep_up(store: &mut FileStore, worth: u64) {
 }
 
 #[test]
+fn a_copy_that_is_mostly_headers_is_not_copied_for_ever() {
+    let mut store = FileStore::open(Arc::new(HostileDisk::new(1)), "s", small()).unwrap().0;
+    (1..=2000).for_each(|seq| put(&mut store, seq, b"a", 1));
+    // One message stays in the first block; full blocks lie between it and more that is dead.
+    let dead = (2..220).chain((1000..1800).filter(|seq| seq % 10 != 0));
+    dead.for_each(|seq| drop(store.remove(seq, false).unwrap()));
+    let before = store.file_bytes();
+    keep_up(&mut store, 1);
+    assert!(store.file_bytes() < before * 2 / 3, "{} of {before}", store.file_bytes());
+    assert!(store.load(1).unwrap().is_some());
+}
+
+#[test]
 fn a_changed_key_has_everything_written_again() {
     let plain = HostileDisk::new(7);
     let open = |disk: HostileDisk| FileStore::open(Arc::new(disk), "s", small()).unwrap().0;

@@ -26,6 +26,8 @@ pub(super) struct Block {
     pub virt: u32,
     pub live: u64,
     pub live_bytes: u64,
+    /// How many messages a compaction has put into it, since the store was opened.
+    pub copied: Option<u64>,
     /// No page is compressed or encrypted: virtual offsets are file offsets.
     pub linear: bool,
     /// Written since it was last synced.
@@ -93,6 +95,7 @@ impl Block {
             virt: BLOCK_HEADER as u32,
             live: 0,
             live_bytes: 0,
+            copied: None,
             linear: true,
             dirty: false,
             rewrite: false,
@@ -214,7 +217,9 @@ impl Block {
     /// Whether most of what its pages take is dead.
     pub fn is_sparse(&self) -> bool {
         let old = self.rewrite || self.outdated;
-        !self.faulty && (old || self.live_bytes * 2 < u64::from(self.virt))
+        // Most of a small copy is headers, and so would be most of the next.
+        let has_dead = self.copied != Some(self.live);
+        !self.faulty && (old || has_dead && self.live_bytes * 2 < u64::from(self.virt))
     }
 
     /// Bytes of its pages that a copy of the live messages would not take.

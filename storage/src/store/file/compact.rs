@@ -195,6 +195,9 @@ impl CompactionJob {
             removed.extend(records.removed.into_iter().flatten());
         }
         self.write(&mut page)?;
+        if let Map::Open(map) = &self.block.map {
+            self.block.copied = Some(map.slots.len() as u64);
+        }
         Ok(removed)
     }
 
