@@ -247,6 +247,13 @@ impl Replay<'_, '_> {
         for n in numbers {
             files.push_back(self.open_file(*n)?);
         }
+        // After a kill its end may not be durable, and what is replayed gets into other files.
+        if let Some(last) = files.back()
+            && let Err(e) = last.reader.file.sync()
+            && !is_full(&e)
+        {
+            return Err(WalError::io("syncing", &last.path)(e));
+        }
         let first = files.iter().find_map(|f| f.header.as_ref().map(|(h, _)| h.first_lsn));
         self.report.first_lsn = first.unwrap_or(0);
         // Where a first file without header began is unknown; 0 is not too high.

@@ -59,6 +59,13 @@ fn a_node_keeps_its_promises_whatever_the_disk_does() {
 }
 
 #[test]
+fn seeds_of_a_node_that_failed_once() {
+    for seed in [1824, 2538, 3099, 3260] {
+        must_hold(seed, false);
+    }
+}
+
+#[test]
 fn a_seed_runs_twice_alike() {
     for seed in [1, 7, 1_000_003] {
         assert_eq!(must_hold(seed, false), must_hold(seed, false), "seed {seed}");

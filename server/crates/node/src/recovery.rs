@@ -349,6 +349,7 @@ impl Recovering {
             return self.registry.set_aside(group, format!("moving its copy to {dir}: {e}"));
         }
         let opened = match store::is_there(&*self.stores.disk, record, &config) {
+            true if may_be_new || comes => self.stores.open_new(record, &config),
             true => self.stores.open(record, &config),
             false if may_be_new || comes || makes(Mistake::VoterForgets) => {
                 match store::understood(&config) {

@@ -126,6 +126,18 @@ impl Stores {
         self.open_in(record, config, &dir(&record.account, &config.name, record.group))
     }
 
+    /// The same for files whose making may have ended before their names were durable.
+    pub(crate) fn open_new(
+        &self,
+        record: &AssetRecord,
+        config: &StreamConfig,
+    ) -> Result<Opened, String> {
+        let dir = dir(&record.account, &config.name, record.group);
+        let synced = self.disk.sync_dir(&dir).and_then(|()| self.sync_above(&dir));
+        synced.map_err(|e| format!("syncing {dir} and the directories above: {e}"))?;
+        self.open_in(record, config, &dir)
+    }
+
     /// As [`Stores::open`], in the directory `dir`.
     pub(crate) fn open_in(
         &self,

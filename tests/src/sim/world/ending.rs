@@ -17,6 +17,11 @@ const LOG_AT_REST: u64 = 192 << 10;
 /// block that is written to.
 const FILES_AT_REST: u64 = 16 << 10;
 
+/// Whether a stream cannot read, for the reason `why`, what a failed sync has dropped.
+fn is_dropped(node: &Shell, group: u64, why: &str) -> bool {
+    node.unsynced.contains(&group) && why.contains("since a sync failed")
+}
+
 impl World {
     /// Lets everything under way come to its end.
     pub(super) fn settle(&mut self) -> Result<(), String> {
@@ -36,8 +41,7 @@ impl World {
         let Some(node) = &self.node else { return Ok(false) };
         let why = |group: &u64| Some((*group, node.stream(*group)?.poisoned()?));
         self.streams.keys().filter_map(why).try_fold(false, |_, (group, why)| {
-            let is_excused = node.unsynced.contains(&group) && why.contains("since a sync failed");
-            if is_excused { Ok(true) } else { Err(why.to_owned()) }
+            if is_dropped(node, group, why) { Ok(true) } else { Err(why.to_owned()) }
         })
     }
 
@@ -148,7 +152,12 @@ impl World {
     }
 
     fn files(&self, dir: &str, found: &mut Vec<(String, u64)>) -> Result<(), String> {
-        for entry in self.disk.list(dir).map_err(|e| format!("{dir}: {e}"))? {
+        let entries = match self.disk.list(dir) {
+            // No stream ever had files.
+            Err(e) if dir == ACCOUNT && e.kind() == io::ErrorKind::NotFound => Vec::new(),
+            entries => entries.map_err(|e| format!("{dir}: {e}"))?,
+        };
+        for entry in entries {
             let path = format!("{dir}/{}", entry.name);
             match entry.is_dir {
                 true => self.files(&path, found)?,
@@ -230,7 +239,11 @@ impl World {
         node.rouse(self.now);
         for (group, known) in &self.streams {
             let Some(stream) = node.stream(*group) else { continue };
-            known.oracle.check(stream).map_err(|e| format!("S{group}: {e}"))?;
+            match known.oracle.check(stream) {
+                // It is checked after the restart that this calls for.
+                Err(why) if is_dropped(node, *group, &why) => continue,
+                checked => checked.map_err(|e| format!("S{group}: {e}"))?,
+            }
             let damaged = stream.store().unreadable();
             if !damaged.is_empty() {
                 return Err(format!("S{group}: damage without cause: {damaged:?}"));
