@@ -88,7 +88,7 @@ impl Presence {
                     // A replica that was being made or copied has its files by now.
                     if member.standstill().is_none() && is_missing(&dir) {
                         tracing::error!("JetStream stream '{account} > {}': {why}", config.name);
-                        member.with_cx(io, |stream, cx| stream.fail(why, cx));
+                        member.with_cx(io, |stream, _| stream.poison(why));
                     }
                 });
             }

@@ -9,7 +9,7 @@ use gust_jetstream::config::{Compression, StorageType, StreamConfig, level};
 use gust_jetstream::effect::Nanos;
 use gust_jetstream::registry::is_on;
 use gust_jetstream::stream::{Identity, Stream};
-use gust_storage::disk::{Disk, OpenMode, lacks_handles};
+use gust_storage::disk::{Disk, OpenMode, is_full, lacks_handles};
 use gust_storage::encryption::whole;
 use gust_storage::store::StreamStore;
 use gust_storage::store::file::{FileOptions, FileStore};
@@ -133,9 +133,11 @@ impl Stores {
         config: &StreamConfig,
     ) -> Result<Opened, String> {
         let dir = dir(&record.account, &config.name, record.group);
-        let synced = self.disk.sync_dir(&dir).and_then(|()| self.sync_above(&dir));
-        synced.map_err(|e| format!("syncing {dir} and the directories above: {e}"))?;
-        self.open_in(record, config, &dir)
+        match self.disk.sync_dir(&dir).and_then(|()| self.sync_above(&dir)) {
+            // On a full disk it has to be served, so that it can be purged.
+            Err(e) if !is_full(&e) => Err(format!("syncing {dir} and the directories above: {e}")),
+            _ => self.open_in(record, config, &dir),
+        }
     }
 
     /// As [`Stores::open`], in the directory `dir`.

@@ -255,10 +255,11 @@ impl Leader {
             Some(skip) => (skip.seqs.len() as u64, skip.resume.max(self.cursor)),
             None => (0, self.cursor),
         };
-        // A store that cannot count keeps the number of before.
-        if let Ok(n) = cx.store.num_pending(r.subjects.filter(), from, false) {
-            self.num_pending = (n + candidates).saturating_sub(self.discount(r, cx, from));
-        }
+        self.num_pending = match cx.store.num_pending(r.subjects.filter(), from, false) {
+            Ok(n) => (n + candidates).saturating_sub(self.discount(r, cx, from)),
+            // Too many are found out at the end of the stream; too few would pass over the rest.
+            Err(_) => candidates + (cx.store.state().last_seq + 1).saturating_sub(from),
+        };
     }
 }
 

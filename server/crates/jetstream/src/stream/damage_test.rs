@@ -80,6 +80,20 @@ fn consumers_go_on_behind_it() {
 }
 
 #[test]
+fn what_cannot_be_counted_for_now_is_not_passed_over() {
+    let (mut b, disk) = five("");
+    damage(&mut b, &disk, "one");
+    disk.crash_at(disk.ops());
+    assert!(disk.sync_dir("s").is_err(), "reads fail from here on");
+    let more = r#","filter_subject":"S.a","deliver_policy":"by_start_sequence","opt_start_seq":3"#;
+    create(&mut b, "c", more, 1);
+    assert!(done(&mut b)[0].1.is_ok());
+    assert!(pull(&mut b, "c", 5).is_empty());
+    b.publish("S.a", &[], "six");
+    assert_eq!(seqs(&pull(&mut b, "c", 5)), [""; 0], "3 and 5 come first");
+}
+
+#[test]
 fn nothing_is_pending_behind_the_last_one_that_can_be_read() {
     for policy in ["all", "last_per_subject"] {
         let (mut b, disk) = five("");

@@ -113,15 +113,12 @@ fn nobody_waits_for_a_stream_that_stopped() {
 }
 
 #[test]
-fn publishers_are_told_when_the_stream_stops_at_their_message() {
+fn publishers_whose_messages_are_logged_are_not_refused_when_the_stream_stops() {
     let mut b = Bench::new("");
     b.send("S.a", &[], "1");
     b.send("S.a", &[], "2");
     b.call(|s, cx| s.apply(1, 1, &"what no stream has logged".into(), cx)).unwrap_err();
-    let answers = b.answers();
-    assert_eq!(answers.len(), 2);
-    assert!(
-        answers.iter().all(|a| a.contains("10077") && a.contains("log index 1")),
-        "{answers:?}"
-    );
+    // A restart or another replica applies them, and a retry would store them twice.
+    assert_eq!(b.answers(), [""; 0]);
+    assert!(b.stream.poisoned().is_some_and(|why| why.contains("log index 1")));
 }

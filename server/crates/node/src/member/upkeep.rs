@@ -34,6 +34,12 @@ impl<A: Account> Member<A> {
         }
     }
 
+    fn can_checkpoint(&self) -> bool {
+        // One that stopped inside an entry holds a part of it, which the replay
+        // of that entry could not stand.
+        self.stream.poisoned().is_none() && !self.coverage.is_broken()
+    }
+
     /// Whether its files are to stay as they are.
     fn must_stay(&self) -> bool {
         self.is_copied() || self.is_to_be_replaced()
@@ -52,7 +58,7 @@ impl<A: Account> Member<A> {
 
     /// Gives space back if that is worth it; whether to ask again later.
     pub(crate) fn keep_up(&mut self, io: &mut Io<'_, A>, room: Room) -> bool {
-        if self.memory || self.stream.poisoned().is_some() || self.must_stay() {
+        if self.memory || !self.can_checkpoint() || self.must_stay() {
             return false;
         }
         let Some(store) = self.stream.store_mut().as_file() else { return false };
@@ -115,9 +121,7 @@ impl<A: Account> Member<A> {
     }
 
     fn capture(&mut self, now: Nanos) -> Captured {
-        // One that stopped inside an entry holds a part of it, which the replay
-        // of that entry could not stand.
-        if self.stream.poisoned().is_some() || self.coverage.is_broken() {
+        if !self.can_checkpoint() {
             return None;
         }
         let (index, term) = self.stream.applied();
