@@ -371,7 +371,10 @@ impl World {
         }
         for account in &mut self.accounts {
             while let Some(got) = account.client.next()? {
-                if got.sid == ANSWERS {
+                // A change that meets the stop stays open, as one without an answer does.
+                let met_stop = matches!(end, End::Term)
+                    && got.json().is_ok_and(|doc| doc["error"]["err_code"] == 10076);
+                if got.sid == ANSWERS && !met_stop {
                     account.heard(&got)?;
                 }
             }
