@@ -2,10 +2,19 @@
 //! open take writes as before, so nothing fails by itself.
 
 use crate::common::{call, connect, get, publish, start, stream, until};
-use async_nats::Request;
+use async_nats::{Client, Request};
 use serde_json::json;
 use std::fs;
 use std::time::Duration;
+
+/// Why a publish is refused, if it is.
+async fn refusal(c: &Client, subject: &'static str) -> Option<String> {
+    // Nobody knows what became of one that was under way, so it has no answer.
+    let request = Request::new().payload("x".into()).timeout(Some(Duration::from_secs(1)));
+    let answer = c.send_request(subject, request).await.ok()?;
+    let ack: serde_json::Value = serde_json::from_slice(&answer.payload).unwrap();
+    ack["error"]["description"].as_str().map(ToOwned::to_owned)
+}
 
 #[tokio::test]
 async fn a_stream_whose_files_are_gone_stops_alone() {
@@ -18,11 +27,7 @@ async fn a_stream_whose_files_are_gone_stops_alone() {
         assert_eq!(publish(&c, name, &[], "x").await["seq"], 1);
     }
     fs::remove_dir_all(server.store.join("jetstream/$G/streams/S")).unwrap();
-    let why = until("publishes are refused", || async {
-        let ack = publish(&c, "S", &[], "x").await;
-        ack["error"]["description"].as_str().map(ToOwned::to_owned)
-    });
-    let why = why.await;
+    let why = until("publishes are refused", || refusal(&c, "S")).await;
     assert!(why.contains("streams/S/") && why.contains("removed or moved"), "{why}");
     let (status, body) = get(&server, "/healthz");
     assert!(status == 503 && body.contains(&why), "{body}");
@@ -49,14 +54,8 @@ async fn nothing_is_acknowledged_once_the_store_is_gone() {
             crate::damage::copy(&server.dir().join("away"), &place);
         }
         let refused = until("publishes are refused and told why", || async {
-            // Nobody knows what became of one that was under way, so it has no answer.
-            let patience = Some(Duration::from_secs(1));
-            let request = Request::new().payload("x".into()).timeout(patience);
-            let answer = c.send_request("s", request).await.ok()?;
-            let ack: serde_json::Value = serde_json::from_slice(&answer.payload).unwrap();
-            let why = ack["error"]["description"].as_str()?;
             // Before somebody looked, the log may only have found no place to grow.
-            why.contains("removed, moved").then(|| why.to_owned())
+            refusal(&c, "s").await.filter(|why| why.contains("removed, moved"))
         });
         let why = refused.await;
         assert!(why.contains("restart"), "{what}: {why}");
