@@ -43,7 +43,7 @@ pub fn stream_log(data: &[u8]) {
                 change.put(&mut again);
             }
         }
-        if s.apply(index, 1, &entry, &mut cx).is_err() {
+        if s.apply(index, 1, &entry.freeze(), &mut cx).is_err() {
             assert!(s.poisoned().is_some());
             return;
         }
