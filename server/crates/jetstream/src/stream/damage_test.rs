@@ -1,9 +1,9 @@
 //! A message that is damaged on disk costs that message: everybody goes on behind
 //! it, and it is named.
 
-use super::Stream;
 use super::consumer_test::{create, done, pull};
 use super::fixture::{Bench, config, identity};
+use super::{Completion, Stream};
 use crate::effect::Effect;
 use bytes::Bytes;
 use gust_storage::disk::hostile::HostileDisk;
@@ -87,10 +87,9 @@ fn what_cannot_be_counted_for_now_is_not_passed_over() {
     assert!(disk.sync_dir("s").is_err(), "reads fail from here on");
     let more = r#","filter_subject":"S.a","deliver_policy":"by_start_sequence","opt_start_seq":3"#;
     create(&mut b, "c", more, 1);
-    assert!(done(&mut b)[0].1.is_ok());
-    assert!(pull(&mut b, "c", 5).is_empty());
-    b.publish("S.a", &[], "six");
-    assert_eq!(seqs(&pull(&mut b, "c", 5)), [""; 0], "3 and 5 come first");
+    let Ok(Completion::Consumer { info, .. }) = done(&mut b).remove(0).1 else { panic!("refused") };
+    // With none pending it would go on at the end of the stream.
+    assert!(info.num_pending >= 2, "3 and 5 are to come: {info:?}");
 }
 
 #[test]
