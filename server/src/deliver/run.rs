@@ -66,7 +66,7 @@ impl<'a> Run<'a> {
         if copies <= 1 {
             return false;
         }
-        let receivers = plain.len() + queues.iter().map(|g| g.members.len()).sum::<usize>();
+        let receivers = self.found.fanout();
         receivers > copies * messages || {
             let mut seen = hashbrown::HashSet::with_capacity(receivers);
             all.filter_map(|sub| sub.client()).any(|client| !seen.insert(client.cid))

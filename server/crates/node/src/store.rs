@@ -154,7 +154,7 @@ impl Stores {
         let notes: Vec<String> = report.damaged.iter().map(ToString::to_string).collect();
         let identity = self.identity(&record.account, record.created);
         if report.rebuilt {
-            if store.state().last_seq == 0 {
+            if store.last_seq() == 0 {
                 return Err(format!("no usable checkpoint in {dir} ({})", notes.join("; ")));
             }
             let mut stream = Stream::new(identity, config.clone(), Box::new(store));

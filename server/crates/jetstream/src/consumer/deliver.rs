@@ -183,7 +183,7 @@ impl Leader {
     /// Nothing matches up to the end of the stream.
     pub fn pass_end(&mut self, cx: &Cx<'_>) {
         if self.live.skip.is_none() {
-            self.cursor = self.cursor.max(cx.store.state().last_seq + 1);
+            self.cursor = self.cursor.max(cx.store.last_seq() + 1);
         }
     }
 

@@ -258,7 +258,7 @@ impl Leader {
         self.num_pending = match cx.store.num_pending(r.subjects.filter(), from, false) {
             Ok(n) => (n + candidates).saturating_sub(self.discount(r, cx, from)),
             // Too many are found out at the end of the stream; too few would pass over the rest.
-            Err(_) => candidates + (cx.store.state().last_seq + 1).saturating_sub(from),
+            Err(_) => candidates + (cx.store.last_seq() + 1).saturating_sub(from),
         };
     }
 }

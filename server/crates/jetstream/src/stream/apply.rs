@@ -158,7 +158,7 @@ impl Stream {
                 Ok(())
             }
             Change::Advance { seq, ts } => {
-                if seq > self.store.state().last_seq {
+                if seq > self.store.last_seq() {
                     self.store.skip_to(seq, ts)?;
                 }
                 self.message_applied(seq);

@@ -104,7 +104,7 @@ impl Restoring {
                     return refused("state.json names sequences beyond the possible");
                 }
                 self.end = Some((state.last_seq, state.last_ts.nanos()));
-                if state.first_seq > self.stream.store.state().last_seq + 1 {
+                if state.first_seq > self.stream.store.last_seq() + 1 {
                     self.stream.store.purge_below(state.first_seq).map_err(|e| said(&e))?;
                 }
                 Ok(())
@@ -129,7 +129,7 @@ impl Restoring {
     }
 
     fn message(&mut self, m: &RestoredMessage) -> Result<(), SnapshotError> {
-        let last = self.stream.store.state().last_seq;
+        let last = self.stream.store.last_seq();
         if m.seq <= last || m.seq > MAX_SEQ {
             return refused(format!("message {} comes after message {last}", m.seq));
         }

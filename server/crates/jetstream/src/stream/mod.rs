@@ -283,7 +283,7 @@ impl Stream {
     /// filled in and it passed the checks of [`crate::config`].
     pub fn new(identity: Identity, config: StreamConfig, store: Box<dyn StreamStore>) -> Stream {
         let mut store = store;
-        if config.first_seq > 1 && store.state().last_seq == 0 {
+        if config.first_seq > 1 && store.last_seq() == 0 {
             store.set_first(config.first_seq);
         }
         let rules = Arc::new(Rules::new(config, &identity.domain));
